@@ -65,6 +65,7 @@ generate-role = $(CONTROLLER_GEN) rbac:roleName=$(1),fileName=$(notdir $(3)),hea
 .PHONY: manifests
 manifests: ## Generate CRDs and RBAC roles, and copy the shared manifests into the chart
 	$(CONTROLLER_GEN) crd:headerFile=hack/generated-header.yaml.txt paths=./api/v1alpha1 output:crd:dir=config/crd/bases
+	mv config/crd/bases/kms.baokms.io_openbaoclusters.yaml config/openbao-base/
 	$(call generate-role,bao-kms-manager,./internal/controller/kmsrotationplan,config/rbac/manager-role.yaml)
 	$(call generate-role,bao-kms-openbao,./internal/controller/openbaocluster,config/openbao/role.yaml)
 	$(call generate-role,bao-kms-node-reporter,./internal/reporter,config/rbac/reporter-role.yaml)
@@ -120,7 +121,7 @@ test-integration: build envtest ## Run the integration tests against OpenBao, et
 # These suites either saturate the CPU or use production timeouts, so they run alone.
 E2E_SERIAL := e2e-resilience e2e-faults e2e-node
 # These suites mostly wait for servers, so they run two at a time, longest first.
-E2E_PARALLEL := e2e-migration e2e-cluster e2e-packaging e2e-vault e2e-manager e2e-root e2e-hack e2e-fuzz
+E2E_PARALLEL := e2e-migration e2e-cluster e2e-packaging e2e-vault e2e-manager e2e-kine e2e-rewrite e2e-backup e2e-root e2e-hack e2e-fuzz
 
 .PHONY: test-e2e
 test-e2e: build servers tools ## Run the node, resilience, fault, upgrade and packaging tests (requires root)
@@ -129,7 +130,7 @@ test-e2e: build servers tools ## Run the node, resilience, fault, upgrade and pa
 
 .PHONY: $(E2E_SERIAL) $(E2E_PARALLEL)
 $(E2E_SERIAL) $(E2E_PARALLEL): export KUBEBUILDER_ASSETS := $(CURDIR)/bin/servers
-$(E2E_SERIAL):
+$(E2E_SERIAL) e2e-kine e2e-rewrite:
 	$(GO_TEST_UNCACHED) ./test/e2e/$(@:e2e-%=%)
 e2e-cluster:
 	$(GO_TEST_UNCACHED) ./test/e2e
@@ -138,6 +139,8 @@ e2e-packaging:
 	cd hack/release && $(GO_TEST_UNCACHED) .
 e2e-manager:
 	$(GO_TEST_UNCACHED) -tags e2e ./test/integration/manager
+e2e-backup:
+	$(GO_TEST_UNCACHED) -tags e2e -run '^TestS3' ./test/integration/backup
 e2e-migration:
 	$(GO_TEST_UNCACHED) -tags e2e -run '^TestKeyMigration' ./test/integration/setup
 e2e-vault: export BAOKMS_TEST_BACKEND := vault
@@ -172,6 +175,10 @@ fuzz: ## Run all race tests, the large model checks, and each fuzz target for FU
 	CGO_ENABLED=1 $(GO_TEST) -race ./api/... ./cmd/... ./internal/...
 	BAOKMS_TEST_BOUND=large $(GO_TEST) -timeout 60m ./internal/provider/auth ./internal/provider/registry
 	@hack/fuzz.sh $(FUZZTIME)
+
+.PHONY: bench-openbao
+bench-openbao: manager servers ## Measure the OpenBaoCluster controller's memory with 50 clusters (Linux)
+	KUBEBUILDER_ASSETS=$(CURDIR)/bin/servers go test -tags e2e -run '^$$' -bench OpenBaoControllerMemory -benchtime 50x ./test/integration/manager
 
 .PHONY: bench
 bench: build envtest ## Compare the provider with direct Transit requests (BESIDE=FILE adds a second binary)
@@ -239,7 +246,7 @@ servers: ## Install all test servers, and build the newest supported Kubernetes 
 	@go run ./hack/servers/build
 
 .PHONY: tools
-tools: ## Extract Prometheus and containerd from Debian packages into bin/tools
+tools: ## Extract Prometheus, containerd and SQL servers from Debian packages into bin/tools
 	@hack/tools.sh
 
 .PHONY: require-root

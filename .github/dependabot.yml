@@ -2,7 +2,7 @@ version: 2
 updates:
   # All modules are updated in one pull request because they must agree on shared dependencies.
   - package-ecosystem: gomod
-    directories: [/, /hack/release, /hack/servers/kubernetes, /test/packaging]
+    directories: [/, /hack/release, /hack/servers/kine, /hack/servers/kubernetes, /test/packaging]
     schedule:
       interval: weekly
     groups:

@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Extracts test tools from Debian packages into bin/tools: Prometheus and promtool for the alert
-# tests, unless both are in PATH, and the container runtime for test/e2e/node. The script installs
-# no packages, does not require root, and prints nothing if the tools are present.
+# tests, unless both are in PATH, the container runtime for test/e2e/node, and the databases for
+# test/e2e/kine. The script installs no packages, does not require root, and prints nothing if the
+# tools are present.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 dir=bin/tools
@@ -46,6 +47,18 @@ extract_packages() {
 	for deb in "$work"/debs/*.deb; do dpkg-deb -x "$deb" "$dest"; done
 }
 
+# extract_with_libraries NAME PACKAGE... extracts the packages, and the shared libraries that they
+# need and the system lacks, into bin/tools/NAME. The tests use neither Perl nor PostgreSQL's JIT.
+extract_with_libraries() {
+	local name=$1 libraries
+	shift
+	mapfile -t libraries < <(apt-get "${apt_options[@]}" --simulate --no-install-recommends install "$@" |
+		awk '/^Inst lib/ && $2 !~ /^libc(6|-)|-dev$|perl|llvm|z3/ {print $2}')
+	extract_packages "$work/$name" "$@" "${libraries[@]}"
+	rm -rf "$work/$name"/usr/share/{doc,locale} "$work/$name"/usr/lib/postgresql/*/lib/bitcode "${dir:?}/$name"
+	mv "$work/$name" "$dir/$name"
+}
+
 mkdir -p "$dir"
 if ! { is_usable promtool && is_usable prometheus; } && ! { is_usable "$dir/promtool" && is_usable "$dir/prometheus"; }; then
 	extract_packages "$work/prometheus" prometheus
@@ -58,4 +71,12 @@ fi
 if [ ! -d "$dir/node" ]; then
 	extract_packages "$work/node" containerd runc containernetworking-plugins nftables libnftables1 libnftnl11 busybox-static
 	mv "$work/node" "$dir/node"
+fi
+if [ ! -d "$dir/postgresql" ] || [ ! -d "$dir/mariadb" ] || [ ! -d "$dir/sqlite" ]; then
+	update_package_lists || true
+	version=$(apt-cache "${apt_options[@]}" depends postgresql | grep -oP 'postgresql-\K[0-9]+$') ||
+		fail "APT does not offer PostgreSQL; check the network connection and the APT sources"
+	extract_with_libraries postgresql "postgresql-$version" "postgresql-client-$version"
+	extract_with_libraries mariadb mariadb-server-core mariadb-client-core
+	extract_with_libraries sqlite sqlite3
 fi

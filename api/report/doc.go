@@ -19,7 +19,7 @@
 //     gives the observation's age regardless of clock skew.
 //
 // Timestamps are derived from GeneratedAt and monotonic durations, so wall-clock adjustments do not
-// distort ages. On an idle node, only the timestamps in GeneratedAt, Observations and
+// distort ages. On an idle node, only the timestamps in GeneratedAt, Observations, Usage and
 // EstimatedPromotion change.
 //
 // A document never contains a token, a path, a key name, an unhashed key_id, or text from OpenBao

@@ -1,5 +1,7 @@
 package report
 
+import "slices"
+
 // APIVersion is the apiVersion of every document in this package.
 const APIVersion = "report.baokms/v1"
 
@@ -42,7 +44,38 @@ type NodeReport struct {
 	Preflight Preflight `json:"preflight"`
 	// Observations records when the underlying data was collected.
 	Observations Observations `json:"observations"`
+	// Usage reports whether an API server polls the provider. It is unset until the KMS socket is
+	// bound.
+	Usage *Usage `json:"usage,omitempty"`
 }
+
+// HasAnyKey reports whether the registry contains a key with one of the given key_id hashes.
+func (r *NodeReport) HasAnyKey(hashes []string) bool {
+	return slices.ContainsFunc(r.Snapshots, func(s Snapshot) bool { return slices.Contains(hashes, s.KeyIDHash) })
+}
+
+// UsageState describes whether an API server polls the provider.
+type UsageState string
+
+// Values of UsageState. An API server calls Status on each configured provider every minute.
+const (
+	UsagePolled  UsageState = "polled"  // Status was called in the last three minutes
+	UsageUnused  UsageState = "unused"  // Status was not called for three minutes
+	UsageUnknown UsageState = "unknown" // the provider started recently and has not been called
+)
+
+// Usage describes KMS Status calls, excluding those from this project's commands. A polled provider
+// is listed in an EncryptionConfiguration, but is not necessarily used for writes.
+type Usage struct {
+	// State is polled, unused (no call for three minutes), or unknown (no call since a more recent
+	// start).
+	State UsageState `json:"state"`
+	// LastStatusAt is the time of the last call since the provider started.
+	LastStatusAt Time `json:"lastStatusAt,omitempty"`
+}
+
+// IsUnused reports whether the provider is known to be unused. u may be nil.
+func (u *Usage) IsUnused() bool { return u != nil && u.State == UsageUnused }
 
 // Provider identifies the reporting provider.
 type Provider struct {

@@ -60,7 +60,17 @@ func (r *NodeReport) validate() error {
 		r.validateOrigin(),
 		r.validateRotation(),
 		r.Preflight.validate(),
+		r.Usage.validate(),
 		r.validateTimes())
+}
+
+func (u *Usage) validate() error {
+	if u == nil {
+		return nil
+	}
+	return cmp.Or(
+		require(isCode(string(u.State)), "usage.state is not a valid code"),
+		require(u.LastStatusAt == "" || isTime(u.LastStatusAt), "usage.lastStatusAt is not a valid timestamp"))
 }
 
 func (r Readiness) validate() error {

@@ -4,6 +4,10 @@ package v1alpha1
 // metrics. The condition is absent if the reporter is not configured to read them.
 const ConditionAPIServerReadable = "APIServerReadable"
 
+// ConditionAPIServerEncrypting is True if the local API server was observed to encrypt with the
+// provider. It is False if the API server does not use the provider or writes plaintext.
+const ConditionAPIServerEncrypting = "APIServerEncrypting"
+
 // APIServerReport is the encryption-at-rest state exposed by an API server's metrics.
 type APIServerReport struct {
 	// IDHash identifies the API server instance: "sha256:" followed by 64 hexadecimal digits. It is
@@ -26,4 +30,21 @@ type APIServerReport struct {
 	// +kubebuilder:validation:MaxItems=16
 	// +kubebuilder:validation:items:MaxLength=43
 	KeyIDHashes []string `json:"keyIDHashes,omitempty"`
+	// WriteKeyIDHashes is the subset of keyIDHashes whose provider has encrypted an object since
+	// the API server last loaded its EncryptionConfiguration.
+	//
+	// +optional
+	// +listType=atomic
+	// +kubebuilder:validation:MaxItems=16
+	// +kubebuilder:validation:items:MaxLength=43
+	WriteKeyIDHashes []string `json:"writeKeyIDHashes,omitempty"`
+	// PlaintextResources lists up to 16 resources that the API server was observed to write
+	// unencrypted with its current EncryptionConfiguration. It considers Secrets and every resource
+	// that the API server has encrypted or decrypted since it started.
+	//
+	// +optional
+	// +listType=atomic
+	// +kubebuilder:validation:MaxItems=16
+	// +kubebuilder:validation:items:MaxLength=317
+	PlaintextResources []string `json:"plaintextResources,omitempty"`
 }

@@ -26,6 +26,7 @@ import (
 // +kubebuilder:printcolumn:name="Version",type=integer,JSONPath=`.status.report.activeKey.transitVersion`
 // +kubebuilder:printcolumn:name="Rotation",type=string,JSONPath=`.status.report.rotation.state`
 // +kubebuilder:printcolumn:name="Preflight",type=string,JSONPath=`.status.report.preflight.result`
+// +kubebuilder:printcolumn:name="Encrypting",type=string,JSONPath=`.status.conditions[?(@.type=="APIServerEncrypting")].status`
 // +kubebuilder:printcolumn:name="Seen",type=date,JSONPath=`.status.observedAt`
 // +kubebuilder:printcolumn:name="Age",type=date,JSONPath=`.metadata.creationTimestamp`
 type KMSNodeReport struct {
@@ -105,7 +106,8 @@ type KMSNodeReportStatus struct {
 	APIServer *APIServerReport `json:"apiServer,omitempty"`
 	// Conditions describe the reporter's data sources. If ProviderReachable is False, the provider
 	// is not responding and the report dates from observedAt. APIServerReadable is present if the
-	// reporter is configured to read the API server's metrics.
+	// reporter is configured to read the API server's metrics. APIServerEncrypting reports whether
+	// the API server encrypts with this provider.
 	//
 	// +optional
 	// +listType=map

@@ -9,16 +9,29 @@ import (
 const (
 	// ConditionTLSReady indicates that a valid serving certificate is available.
 	ConditionTLSReady = "TLSReady"
+	// ConditionSealReady indicates that the seal configuration matches the stored data and that no
+	// seal key rotation is in progress.
+	ConditionSealReady = "SealReady"
+	// ConditionPrerequisitesMet indicates that the StorageClass exists and no CA is about to expire.
+	ConditionPrerequisitesMet = "PrerequisitesMet"
+	// ConditionRestoreVerified indicates that the most recent restore drill succeeded with the
+	// current seal.
+	ConditionRestoreVerified = "RestoreVerified"
 	// ConditionInitialized indicates that OpenBao is initialized.
 	ConditionInitialized = "Initialized"
 	// ConditionAvailable indicates that the cluster has a leader and can accept writes.
 	ConditionAvailable = "Available"
 	// ConditionRaftHealthy indicates that all desired nodes have joined Raft and are healthy.
 	ConditionRaftHealthy = "RaftHealthy"
+	// ConditionUpToDate indicates that every OpenBao pod runs the desired revision and version.
+	ConditionUpToDate = "UpToDate"
 	// ConditionPoliciesReady indicates that the managed policies match their approved text.
 	ConditionPoliciesReady = "PolicyReconciliationReady"
 	// ConditionSnapshotsReady indicates that the most recent snapshot attempt succeeded.
 	ConditionSnapshotsReady = "SnapshotsReady"
+	// ConditionKMSKeysReady indicates that every key in spec.kmsKeys exists and, if snapshots are
+	// enabled, that its latest version is backed up.
+	ConditionKMSKeysReady = "KMSKeysReady"
 	// ConditionStorageReady indicates that every volume has at least the requested capacity.
 	ConditionStorageReady = "StorageReady"
 )
@@ -48,7 +61,7 @@ type OpenBaoClusterStatus struct {
 	// +optional
 	ClusterID string `json:"clusterID,omitempty"`
 	// Version is the highest OpenBao version among the healthy nodes when a leader was last
-	// reachable. The cluster cannot be downgraded below it.
+	// reachable.
 	//
 	// +optional
 	Version string `json:"version,omitempty"`
@@ -60,6 +73,25 @@ type OpenBaoClusterStatus struct {
 	//
 	// +optional
 	Voters *Voters `json:"voters,omitempty"`
+	// Members is the Raft membership when a leader was last reachable.
+	//
+	// +optional
+	// +listType=map
+	// +listMapKey=name
+	Members []RaftMember `json:"members,omitempty"`
+	// LastGoodRevision identifies the most recent pod template and configuration that a leader has
+	// run. A pod that is deleted or evicted is re-created with this revision.
+	//
+	// +optional
+	LastGoodRevision string `json:"lastGoodRevision,omitempty"`
+	// UpdateRevision identifies the desired pod template and configuration.
+	//
+	// +optional
+	UpdateRevision string `json:"updateRevision,omitempty"`
+	// LeaderTransfer describes the leadership transfer in progress, if any.
+	//
+	// +optional
+	LeaderTransfer *LeaderTransferStatus `json:"leaderTransfer,omitempty"`
 	// ReadReplicas is the number of healthy read replicas.
 	//
 	// +optional
@@ -73,6 +105,32 @@ type OpenBaoClusterStatus struct {
 	//
 	// +optional
 	LastSnapshot *SnapshotStatus `json:"lastSnapshot,omitempty"`
+	// KMSKeys shows whether each key in spec.kmsKeys exists and is backed up, as of the last time that
+	// the key could be read.
+	//
+	// +optional
+	// +listType=map
+	// +listMapKey=mountPath
+	// +listMapKey=keyName
+	KMSKeys []KMSKeyStatus `json:"kmsKeys,omitempty"`
+	// Restore is present if the cluster is initialized from a backup.
+	//
+	// +optional
+	Restore *RestoreStatus `json:"restore,omitempty"`
+	// RestoreDrills holds the results of restore drills. It is absent until one has finished.
+	//
+	// +optional
+	RestoreDrills *RestoreDrillStatus `json:"restoreDrills,omitempty"`
+	// Seal describes the seal in use. It is absent until a leader has been observed.
+	//
+	// +optional
+	Seal *SealStatus `json:"seal,omitempty"`
+	// Certificates lists the expiry times of the serving certificate and the CAs.
+	//
+	// +optional
+	// +listType=map
+	// +listMapKey=name
+	Certificates []CertificateStatus `json:"certificates,omitempty"`
 	// Summary shows the healthy and desired voter counts for display, such as "3/3".
 	//
 	// +optional
@@ -163,14 +221,4 @@ type ObservedPolicy struct {
 	//
 	// +optional
 	Digest string `json:"digest,omitempty"`
-}
-
-// SnapshotStatus describes a verified Raft snapshot.
-type SnapshotStatus struct {
-	// Time is the time at which the snapshot started.
-	Time metav1.Time `json:"time"`
-	// File is the file name on the snapshot volume.
-	File string `json:"file"`
-	// Size is the file size in bytes.
-	Size int64 `json:"size"`
 }

@@ -38,6 +38,8 @@ type OpenBaoCluster struct {
 }
 
 // OpenBaoClusterSpec defines the desired state of an OpenBaoCluster.
+//
+// +kubebuilder:validation:XValidation:rule="!has(self.init.restore) || has(self.snapshots)",message="init.restore requires snapshots, which locates the backups"
 type OpenBaoClusterSpec struct {
 	// Version is the OpenBao version, such as 2.7.2. The minimum is 2.6.0.
 	//
@@ -108,25 +110,59 @@ type OpenBaoClusterSpec struct {
 	// +optional
 	// +kubebuilder:default:={}
 	Service Service `json:"service,omitzero"`
-	// Pods configures the scheduling and resources of the OpenBao pods.
+	// Pods configures the OpenBao pods.
 	//
 	// +optional
 	// +kubebuilder:default:={}
 	Pods Pods `json:"pods,omitzero"`
+	// ServiceAccount configures the ServiceAccount of the OpenBao pods and Jobs, which has the name
+	// of the cluster.
+	//
+	// +optional
+	ServiceAccount ServiceAccount `json:"serviceAccount,omitzero"`
+	// Logging configures the OpenBao server log.
+	//
+	// +optional
+	Logging Logging `json:"logging,omitzero"`
+	// Audit lists the audit devices. OpenBao rejects a request unless at least one device records it.
+	//
+	// +optional
+	// +listType=map
+	// +listMapKey=name
+	// +kubebuilder:validation:MaxItems=8
+	// +kubebuilder:validation:XValidation:rule="self.all(d, d.type != 'file') || self.exists(d, d.type == 'file' && d.options[?'file_path'].orValue('') in ['stdout', '/dev/stdout'])",message="OpenBao cannot start if the files of all its audit devices are unavailable; add a file device with file_path: stdout"
+	Audit []AuditDevice `json:"audit,omitempty"`
 	// Metrics enables an unauthenticated, metrics-only listener on port 8202.
 	//
 	// +optional
 	Metrics bool `json:"metrics,omitempty"`
-	// Snapshots configures Raft snapshots on a separate volume. If it is unset, no backups are
+	// Snapshots configures Raft snapshots in a bucket or on a volume. If it is unset, no backups are
 	// taken. Restoring a snapshot requires the seal key, which must be backed up separately.
 	//
 	// +optional
 	Snapshots *Snapshots `json:"snapshots,omitempty"`
+	// RestoreDrills enables periodic test restores of the newest snapshot. It has no effect unless
+	// snapshots is set.
+	//
+	// +optional
+	RestoreDrills *RestoreDrills `json:"restoreDrills,omitempty"`
 	// Upgrade configures the rollout of a new version or image.
 	//
 	// +optional
 	// +kubebuilder:default:={strategy: RollingUpdate}
 	Upgrade Upgrade `json:"upgrade,omitzero"`
+	// ProgressDeadlineSeconds is how long the controller waits for any single step, such as a pod
+	// start or a volume expansion, before it sets Degraded. Reconciliation continues afterward.
+	//
+	// +optional
+	// +kubebuilder:default=600
+	// +kubebuilder:validation:Minimum=10
+	// +kubebuilder:validation:Maximum=86400
+	ProgressDeadlineSeconds int32 `json:"progressDeadlineSeconds,omitempty"`
+	// NetworkPolicy restricts connections to the OpenBao pods.
+	//
+	// +optional
+	NetworkPolicy NetworkPolicy `json:"networkPolicy,omitzero"`
 	// DeletionPolicy determines whether the data volumes are deleted with the OpenBaoCluster.
 	//
 	// +optional
@@ -153,12 +189,11 @@ type ReadReplicas struct {
 //
 // +kubebuilder:validation:XValidation:rule="has(self.storageClassName) == has(oldSelf.storageClassName) && (!has(self.storageClassName) || self.storageClassName == oldSelf.storageClassName)",message="storageClassName is immutable"
 type Storage struct {
-	// Size is the capacity of each volume. It cannot be decreased, and increasing it requires a
-	// StorageClass that allows volume expansion.
+	// Size is the capacity of each volume. Expanding existing volumes requires a StorageClass that
+	// allows it. Decreasing the size cancels a failed expansion, but never shrinks a volume.
 	//
 	// +required
 	// +kubebuilder:validation:XValidation:rule="isQuantity(string(self)) && quantity(string(self)).isGreaterThan(quantity('0'))",message="size must be a positive quantity, such as 10Gi"
-	// +kubebuilder:validation:XValidation:rule="quantity(string(self)).compareTo(quantity(string(oldSelf))) >= 0",message="size cannot be decreased"
 	Size resource.Quantity `json:"size"`
 	// StorageClassName is the StorageClass of the volumes. If it is unset, the default StorageClass
 	// is used. This field is immutable.
@@ -212,6 +247,7 @@ type TLS struct {
 // Seal configures auto-unseal. Losing the seal key makes all data unrecoverable.
 //
 // +kubebuilder:validation:XValidation:rule="has(self.static) != has(self.hcl)",message="exactly one of seal.static and seal.hcl must be set"
+// +kubebuilder:validation:XValidation:rule="has(self.static) == has(oldSelf.static)",message="the seal type is immutable, because seal migration is not supported"
 type Seal struct {
 	// Static uses a key from a Secret in the same namespace. Exactly one of static and hcl must be
 	// set.
@@ -235,6 +271,8 @@ type Seal struct {
 }
 
 // StaticSeal refers to 32-byte seal keys in a Secret in the same namespace.
+//
+// +kubebuilder:validation:XValidation:rule="!has(self.previousKey) || self.previousKey != self.key",message="previousKey must differ from key"
 type StaticSeal struct {
 	// SecretName is the name of the Secret.
 	//
@@ -250,7 +288,8 @@ type StaticSeal struct {
 	// +kubebuilder:validation:MaxLength=63
 	// +kubebuilder:validation:Pattern=`^[A-Za-z0-9]([-._A-Za-z0-9]*[A-Za-z0-9])?$`
 	Key string `json:"key"`
-	// PreviousKey is the Secret data key that holds the previous seal key during a rotation.
+	// PreviousKey is the Secret data key that holds the previous seal key during a rotation. The
+	// SealReady condition reports when it can be removed.
 	//
 	// +optional
 	// +kubebuilder:validation:MinLength=1
@@ -273,7 +312,7 @@ const (
 
 // Init configures initialization.
 //
-// +kubebuilder:validation:XValidation:rule="self.mode != 'Self' || has(self.adminCASecretName) || has(self.requests)",message="self-initialization leaves no root token; set adminCASecretName, or add requests that configure an auth method for administrators"
+// +kubebuilder:validation:XValidation:rule="self.mode != 'Self' || has(self.adminCASecretName) || has(self.requests) || has(self.restore)",message="self-initialization leaves no root token; set adminCASecretName, or add requests that configure an auth method for administrators"
 type Init struct {
 	// Mode selects how OpenBao is initialized. With Self, OpenBao initializes itself and exposes no
 	// root token. With Operator, the controller initializes it and stores the root token in the
@@ -298,6 +337,19 @@ type Init struct {
 	// +kubebuilder:validation:MinItems=1
 	// +kubebuilder:validation:MaxItems=64
 	Requests []InitRequest `json:"requests,omitempty"`
+	// Restore initializes the cluster from a backup, in which case mode, adminCASecretName and requests
+	// are not used. It has no effect on a cluster that has data, so it can remain in the manifest.
+	//
+	// +optional
+	Restore *Restore `json:"restore,omitempty"`
+	// IgnoreBackupsUpTo allows initialization without restoring the newest backup in spec.snapshots. It
+	// must be the name of that backup, as CLUSTERID/TIMESTAMP.snap, so it never applies to later
+	// backups. Ignored backups are not deleted.
+	//
+	// +optional
+	// +kubebuilder:validation:MaxLength=62
+	// +kubebuilder:validation:Pattern=`^[-0-9a-f]{36}/[0-9]{8}T[0-9]{6}[.][0-9]{3}Z[.]snap$`
+	IgnoreBackupsUpTo string `json:"ignoreBackupsUpTo,omitempty"`
 }
 
 // InitRequest is an OpenBao write request that is sent during initialization.
@@ -315,7 +367,8 @@ type InitRequest struct {
 	// +kubebuilder:validation:MinLength=1
 	// +kubebuilder:validation:MaxLength=1024
 	Path string `json:"path"`
-	// Data is the request body. In Self mode it must not contain null values.
+	// Data is the request body. In Self mode it must not contain null values, and eval_source
+	// must be env, request or response.
 	//
 	// +optional
 	// +kubebuilder:pruning:PreserveUnknownFields
@@ -393,60 +446,6 @@ type Service struct {
 	//
 	// +optional
 	Annotations map[string]string `json:"annotations,omitempty"`
-}
-
-// Pods configures the scheduling and resources of the OpenBao pods.
-type Pods struct {
-	// Resources are the compute resources of the OpenBao container. Without a CPU request, the
-	// leader can be starved on a busy node and lose leadership.
-	//
-	// +optional
-	// +kubebuilder:default:={requests: {cpu: "100m", memory: "256Mi"}}
-	Resources corev1.ResourceRequirements `json:"resources,omitzero"`
-	// NodeSelector restricts the pods to nodes with these labels.
-	//
-	// +optional
-	NodeSelector map[string]string `json:"nodeSelector,omitempty"`
-	// Tolerations allow the pods to run on nodes with matching taints.
-	//
-	// +optional
-	// +listType=atomic
-	Tolerations []corev1.Toleration `json:"tolerations,omitempty"`
-	// PriorityClassName is the name of the pods' PriorityClass.
-	//
-	// +optional
-	PriorityClassName string `json:"priorityClassName,omitempty"`
-	// ImagePullSecrets lists the Secrets that are used to pull images from a private registry.
-	//
-	// +optional
-	// +listType=atomic
-	ImagePullSecrets []corev1.LocalObjectReference `json:"imagePullSecrets,omitempty"`
-}
-
-// Snapshots configures scheduled Raft snapshots. A snapshot is also taken before each upgrade and
-// when the kms.baokms.io/snapshot annotation is set.
-type Snapshots struct {
-	// Schedule is a cron expression, evaluated in UTC.
-	//
-	// +optional
-	// +kubebuilder:default="0 */6 * * *"
-	// +kubebuilder:validation:MinLength=1
-	// +kubebuilder:validation:MaxLength=100
-	Schedule string `json:"schedule,omitempty"`
-	// Keep is the number of most recent snapshots to retain.
-	//
-	// +optional
-	// +kubebuilder:default=28
-	// +kubebuilder:validation:Minimum=1
-	// +kubebuilder:validation:Maximum=1000
-	Keep int32 `json:"keep,omitempty"`
-	// ClaimName is the name of an existing PersistentVolumeClaim that stores the snapshots. The
-	// controller never deletes it.
-	//
-	// +required
-	// +kubebuilder:validation:MinLength=1
-	// +kubebuilder:validation:MaxLength=253
-	ClaimName string `json:"claimName"`
 }
 
 // UpgradeStrategy selects how a new version is rolled out.

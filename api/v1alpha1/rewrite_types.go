@@ -22,6 +22,13 @@ type Rewrite struct {
 	// +kubebuilder:validation:items:MaxLength=317
 	// +kubebuilder:validation:items:XValidation:rule="self.matches('^[a-z0-9.-]+(/[a-z0-9-]+)?$')",message="rewrite.resources must use the format printed by `bao-kms-manager evidence`, such as secrets or example.org/things"
 	Resources []string `json:"resources"`
+	// EtcdQuotaBytes is the value of etcd's --quota-backend-bytes. Migrations start only if the
+	// database and a second copy of the resources fit within 90% of it. If unset, the manager
+	// assumes etcd's default of 2 GiB. For a database without a quota, specify its disk capacity.
+	//
+	// +optional
+	// +kubebuilder:validation:Minimum=1
+	EtcdQuotaBytes int64 `json:"etcdQuotaBytes,omitempty"`
 }
 
 // RewriteStart specifies when a rewrite starts.

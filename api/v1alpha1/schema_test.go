@@ -8,17 +8,21 @@ import (
 	"testing"
 
 	apiextensionsv1 "k8s.io/apiextensions-apiserver/pkg/apis/apiextensions/v1"
+	"k8s.io/apimachinery/pkg/api/validation"
 	"sigs.k8s.io/yaml"
 )
 
 // freeFormFields matches the fields that accept user-defined keys.
 var freeFormFields = regexp.MustCompile(`^\.spec\.(nodes\.selector\.matchLabels|service\.annotations|pods\.nodeSelector|` +
-	`pods\.resources\.(limits|requests)|init\.requests\[\]\.data)$`)
+	`(pods|serviceAccount)\.(labels|annotations)|pods\..*\.(matchLabels|volumeAttributes|userAnnotations)|audit\[\]\.options|` +
+	`pods\.resources\.(limits|requests)|init\.requests\[\]\.data|(networkPolicy|restoreDrills)\..*\.matchLabels)$|` +
+	`^\.status\.seal\.fingerprints$`)
 
 // Every field needs a description for kubectl explain, and every list needs a list type for
 // server-side apply.
 func TestCRDSchemasFollowAPIConventions(t *testing.T) {
 	files, err := filepath.Glob("../../config/crd/bases/*.yaml")
+	files = append(files, "../../config/openbao-base/kms.baokms.io_openbaoclusters.yaml")
 	if err != nil || len(files) != 3 {
 		t.Fatalf("found %d CRDs (error %v), want 3", len(files), err)
 	}
@@ -30,6 +34,10 @@ func TestCRDSchemasFollowAPIConventions(t *testing.T) {
 		crd := new(apiextensionsv1.CustomResourceDefinition)
 		if err := yaml.UnmarshalStrict(content, crd); err != nil {
 			t.Fatalf("%s: %v", file, err)
+		}
+		// Client-side apply stores the object in an annotation.
+		if compact, err := yaml.YAMLToJSON(content); err != nil || len(compact) > validation.TotalAnnotationSizeLimitB {
+			t.Errorf("%s has %d bytes as JSON (error %v), too many for kubectl apply", file, len(compact), err)
 		}
 		schema := crd.Spec.Versions[0].Schema.OpenAPIV3Schema
 		fields := visitFields(schema, "", func(path string, s *apiextensionsv1.JSONSchemaProps) {

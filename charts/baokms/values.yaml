@@ -26,14 +26,14 @@ log:
   level: info # debug, info, warn or error
   format: json # json or text
 
-# The KMSNodeReport, KMSRotationPlan and OpenBaoCluster CRDs. They are rendered as templates because
-# Helm never upgrades the contents of a crds directory.
+# The KMSNodeReport and KMSRotationPlan CRDs and, with openbao.enabled, the OpenBaoCluster CRD. They
+# are rendered as templates because Helm never upgrades the contents of a crds directory.
 crds:
   # Set to false if the CRDs are installed separately (config/crd) or the plans are stored in
   # another cluster.
   install: true
   # Keep the CRDs when the release is uninstalled or crds.install becomes false. Deleting them also
-  # deletes every plan, report and approval. Must be true if openbao.enabled is set. A later release
+  # deletes every plan, report and approval. The OpenBaoCluster CRD is always kept. A later release
   # with the same name and namespace adopts the CRDs; any other release needs helm install
   # --take-ownership.
   keep: true
@@ -172,10 +172,22 @@ reporter:
 remoteReporters:
   enabled: false
 
-# The controller for OpenBaoClusters in the release namespace; see docs/openbao.md. Run it in a
-# management cluster, never in a cluster whose encryption keys are stored in that OpenBao.
+# The controller for OpenBaoClusters; see docs/openbao.md. Run it in a management cluster, never in a
+# cluster whose encryption keys are stored in that OpenBao.
 openbao:
   enabled: false
+  # The namespace of the controller and its OpenBaoClusters. It can be the release namespace only if
+  # the manager and the reporters are disabled.
+  namespace: baokms-openbao
+  # Create the namespace with the restricted Pod Security level, unless it is the release namespace.
+  # It is kept on uninstall.
+  createNamespace: true
+  # ServiceMonitors for the controller and for OpenBaoClusters that set spec.metrics.
+  serviceMonitor:
+    enabled: false
+    labels: {}
+    # Must be true, because the controller serves metrics with a self-signed certificate.
+    insecureSkipVerify: false
   # See the corresponding manager values.
   replicas: 2
   extraArgs: []

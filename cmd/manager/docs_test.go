@@ -31,7 +31,24 @@ const (
 	openbaoDoc = "docs/openbao.md"
 )
 
-var crdsByPage = map[string][]string{managerDoc: {"kmsrotationplans", "kmsnodereports"}, openbaoDoc: {"openbaoclusters"}}
+var crdsByPage = map[string][]string{
+	managerDoc: {"crd/bases/kms.baokms.io_kmsrotationplans.yaml", "crd/bases/kms.baokms.io_kmsnodereports.yaml"},
+	openbaoDoc: {"openbao-base/kms.baokms.io_openbaoclusters.yaml"},
+}
+
+// readPage returns a page followed by the task guides in the directory of the same name.
+func readPage(t *testing.T, page string) string {
+	t.Helper()
+	guides, err := filepath.Glob(repoRoot + strings.TrimSuffix(page, ".md") + "/*.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	text := readFile(t, page)
+	for _, guide := range guides {
+		text += readFile(t, strings.TrimPrefix(guide, repoRoot))
+	}
+	return text
+}
 
 func readFile(t *testing.T, path string) string {
 	t.Helper()
@@ -45,7 +62,7 @@ func readFile(t *testing.T, path string) string {
 // readSection returns the text below heading, up to the next heading of the same or a higher level.
 func readSection(t *testing.T, page, heading string) string {
 	t.Helper()
-	_, rest, found := strings.Cut(readFile(t, page), "\n"+heading+"\n")
+	_, rest, found := strings.Cut(readPage(t, page), "\n"+heading+"\n")
 	if !found {
 		t.Fatalf("%s has no heading %q", page, heading)
 	}
@@ -126,12 +143,15 @@ func TestDocsListEachReasonOnce(t *testing.T) {
 	assertDocumented(t, "reasons of APIServerReadable",
 		firstColumnCodes(readSection(t, managerDoc, "### Reasons of an API server's metrics")),
 		findConstants(t, "internal/reporter", "^metrics[A-Z]"))
+	assertDocumented(t, "reasons of APIServerEncrypting",
+		firstColumnCodes(readSection(t, managerDoc, "### Reasons of an API server's encryption")),
+		findConstants(t, "internal/reporter", "^encryption[A-Z]"))
 	for _, problem := range findConstants(t, "internal/reporter", "^problem[A-Z]") {
 		if !strings.Contains(reports, "`"+problem+"`") {
 			t.Errorf("problem reason %s is not documented", problem)
 		}
 	}
-	states, reasons, _ := strings.Cut(readSection(t, openbaoDoc, "## When something is wrong"), "\n| reason |")
+	states, reasons, _ := strings.Cut(readSection(t, "docs/openbao/troubleshoot.md", "## Conditions and reasons"), "\n| Reason |")
 	assertDocumented(t, "conditions of an OpenBaoCluster", firstColumnCodes(states),
 		append(findConstants(t, "api/v1alpha1/openbaocluster_status_types.go", "^Condition"),
 			v1alpha1.ConditionDegraded, v1alpha1.ConditionReady))
@@ -145,7 +165,7 @@ func loadCRDs(t *testing.T, page string) map[string]*apiextensionsv1.CustomResou
 	all := map[string]*apiextensionsv1.CustomResourceDefinition{}
 	for _, file := range crdsByPage[page] {
 		crd := &apiextensionsv1.CustomResourceDefinition{}
-		if err := yaml.UnmarshalStrict([]byte(readFile(t, "config/crd/bases/kms.baokms.io_"+file+".yaml")), crd); err != nil {
+		if err := yaml.UnmarshalStrict([]byte(readFile(t, "config/"+file)), crd); err != nil {
 			t.Fatal(err)
 		}
 		all[crd.Spec.Names.ShortNames[0]] = crd
@@ -163,7 +183,7 @@ func TestDocsMatchPrinterColumns(t *testing.T) {
 				}
 			}
 			found := 0
-			for line := range strings.Lines(readFile(t, page)) {
+			for line := range strings.Lines(readPage(t, page)) {
 				head := strings.Fields(line)
 				if len(head) < 2 || head[0] != "NAME" || head[1] != want[1] {
 					continue
@@ -198,7 +218,7 @@ func TestDocsListConditionsAndPhases(t *testing.T) {
 func TestDocumentedFieldsExist(t *testing.T) {
 	for page, minFields := range map[string]int{managerDoc: 10, openbaoDoc: 1} {
 		crds, found := loadCRDs(t, page), 0
-		for _, m := range regexp.MustCompile("`((?:spec|status)(?:\\.[A-Za-z]+(?:\\[\\])?)+)`").FindAllStringSubmatch(readFile(t, page), -1) {
+		for _, m := range regexp.MustCompile("`((?:spec|status)(?:\\.[A-Za-z]+(?:\\[\\])?)+)`").FindAllStringSubmatch(readPage(t, page), -1) {
 			found++
 			ok := false
 			for _, crd := range crds {

@@ -1,13 +1,6 @@
 package main
 
 import (
-	"crypto/tls"
-	"crypto/x509"
-	"fmt"
-	"net/http"
-	"os"
-	"strings"
-
 	"github.com/spf13/cobra"
 	"sigs.k8s.io/yaml"
 
@@ -18,24 +11,36 @@ import (
 
 func (a *app) evidenceCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "evidence FILE|URL",
-		Short: "Report which key versions the data in etcd requires",
-		Long: `evidence scans an etcd snapshot and counts the live objects and retained older
-revisions that require each Transit key version, per provider. It needs neither
-the key nor an API server, and never prints object contents.
+		Use:   "evidence SOURCE",
+		Short: "Verify encryption at rest and report the key versions in use",
+		Long: `evidence scans a cluster's database. It counts the live objects and older
+revisions that require each Transit key version, and finds discarded plaintext
+in free pages and logs. It needs neither the key nor an API server, and never
+prints object contents.
 
-FILE is a snapshot from 'etcdctl snapshot save' or a k3s SQLite database, which
-may be in use. Given an etcd client URL, the command downloads a snapshot using
-a client certificate. A truncated or corrupt file is an error.
+SOURCE is an etcd snapshot, the data directory or database file of a stopped
+etcd member, a k3s SQLite database, or - for standard input. Pipes, gzip and zip
+files are copied to TMPDIR. A truncated or corrupt file is an error.
+
+SOURCE can also be the client URL of a running etcd, or the postgres:// or
+mysql:// address of a kine database.
+
+With --encryption-config, the command prints a verdict. It exits with 4 if a
+covered resource has data in plaintext or under another provider, and with 6 if
+that is unknown. Without the flag, exit code 0 says nothing about encryption.
 
 All objects are counted by default. If several clusters or applications share
 the etcd, select one API server with --etcd-prefix.
 
-With --transit-key, the command reports the objects that a Transit key cannot
-decrypt. Pass the output of 'bao read -format=json transit/keys/NAME'. This
-compares version numbers only. To detect a re-created key, also pass the
-provider's configuration or report with a second --transit-key.`,
+With --provider-socket, a running provider decrypts each distinct seed, which
+verifies that a backup is decryptable. --transit-key only compares metadata:
+pass the output of 'bao read -format=json transit/keys/NAME' and, to compare key
+IDs, the provider's configuration. Both checks use exit codes 4 and 6.`,
 		Example: `  bao-kms-manager evidence snapshot.db
+
+  # Verify that a compressed backup contains no plaintext Secrets
+  bao-kms-manager evidence snapshot.db.gz \
+    --encryption-config /etc/kubernetes/openbao-kms/encryption-config.yaml
 
   # On a kubeadm node
   cd /etc/kubernetes/pki/etcd
@@ -45,10 +50,9 @@ provider's configuration or report with a second --transit-key.`,
   # On a k3s server
   bao-kms-manager evidence /var/lib/rancher/k3s/server/db/state.db
 
-  # Check that the current key can decrypt a backup
-  bao read -format=json transit/keys/workload-a > key.json
-  bao-kms-manager evidence snapshot.db --transit-key key.json \
-    --transit-key /etc/openbao-kms/config.yaml`,
+  # Verify that a backup can be decrypted
+  bao-kms-manager evidence snapshot.db \
+    --provider-socket /run/openbao-kms/kms.sock`,
 		Args: cobra.ExactArgs(1),
 	}
 	output := cli.AddChoiceFlag(cmd, "output", "output format: text, json, or evidence (for a plan's spec.retirement.evidence.scans)",
@@ -56,53 +60,53 @@ provider's configuration or report with a second --transit-key.`,
 	names := cmd.Flags().Bool("names", false, "list the objects that do not use the newest version (all objects with --output json)")
 	prefix := cmd.Flags().String("etcd-prefix", "",
 		"count only the objects under this API server `prefix`; required if it has several path segments")
-	transitKeys := cmd.Flags().StringArray("transit-key", nil,
-		"`path` of Transit key metadata to check against the stored objects; can be repeated")
-	ca := cmd.Flags().String("cacert", "", "`path` of etcd's CA certificate")
-	cert := cmd.Flags().String("cert", "", "`path` of the etcd client certificate")
-	key := cmd.Flags().String("key", "", "`path` of the etcd client key")
+	keys := addKeyCheckFlags(cmd)
+	server := addServerFlags(cmd.Flags())
+	verdict := addVerdictFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		client, err := newEtcdClient(*ca, *cert, *key)
+		config, err := verdict.loadConfig(cmd)
 		if err != nil {
-			return cli.Exit(cli.ExitUsage, err)
-		}
-		transitKey, err := evidence.ReadTransitKey(*transitKeys)
-		if err != nil {
-			return cli.Exit(cli.ExitUsage, fmt.Errorf("--transit-key: %w", err))
+			return err
 		}
 		line := cli.NewProgress(a.stderr, a.getenv)
 		defer line.Clear()
-		progress := func(action string) evidence.Progress {
-			return func(done, size int64) { line.Show("%s %d of %d MiB", action, done>>20, size>>20) }
+		progress := func(done, size int64) {
+			if size == 0 {
+				line.Show("Reading %d MiB", done>>20)
+				return
+			}
+			line.Show("Reading %d of %d MiB", done>>20, size>>20)
 		}
-		var file *os.File
-		if strings.HasPrefix(args[0], "http://") || strings.HasPrefix(args[0], "https://") {
-			file, err = evidence.Fetch(cmd.Context(), client, args[0], progress("Fetching"))
-		} else {
-			file, err = os.Open(args[0])
+		options := evidence.Options{Names: *names, Prefix: *prefix, Progress: progress}
+		if err := keys.prepare(&options); err != nil {
+			return err
 		}
+		result, err := a.scanSource(cmd.Context(), args[0], server, options)
 		if err != nil {
+			return err
+		}
+		if err := keys.checkKeys(cmd.Context(), &result, line); err != nil {
 			return runtimeError(err)
 		}
-		defer func() { _ = file.Close() }()
-		result, err := evidence.Scan(cmd.Context(), file, evidence.Options{Names: *names, Prefix: *prefix, Progress: progress("Reading")})
-		if err != nil {
-			return runtimeError(fmt.Errorf("%s: %w", args[0], err))
-		}
 		line.Clear()
-		if transitKey != nil {
-			result.CheckKey(transitKey)
+		var results []evidence.Result
+		if config != nil {
+			result.Verify(config, verdict.ignored)
+			results = append(results, result.Verdict.Result)
+		}
+		if result.KeyCheck != nil {
+			results = append(results, result.KeyCheck.Result)
 		}
 		if err := a.writeEvidence(result, *output); err != nil {
 			return err
 		}
-		if result.KeyCheck != nil && !result.KeyCheck.Decryptable {
-			return cli.SilentExit(cli.ExitCheckFailed)
-		}
-		return nil
+		return exitWithResults(results...)
 	}
 	return cmd
 }
+
+// exitInconclusive is the exit code if no check failed, but the result of one is unknown.
+const exitInconclusive = 6
 
 // outputEvidence is the --output format for a plan's spec.retirement.evidence.scans.
 const outputEvidence = "evidence"
@@ -120,27 +124,4 @@ func (a *app) writeEvidence(result evidence.Evidence, output string) error {
 	}
 	_, err := a.stdout.Write(page)
 	return err
-}
-
-// newEtcdClient returns an HTTP client that uses the given PEM files. Each path may be empty.
-func newEtcdClient(ca, cert, key string) (*http.Client, error) {
-	config := &tls.Config{MinVersion: tls.VersionTLS12}
-	if ca != "" {
-		text, err := os.ReadFile(ca)
-		if err != nil {
-			return nil, fmt.Errorf("--cacert: %w", err)
-		}
-		config.RootCAs = x509.NewCertPool()
-		if !config.RootCAs.AppendCertsFromPEM(text) {
-			return nil, fmt.Errorf("--cacert: %s contains no PEM certificate", ca)
-		}
-	}
-	if cert != "" || key != "" {
-		pair, err := tls.LoadX509KeyPair(cert, key)
-		if err != nil {
-			return nil, fmt.Errorf("--cert and --key: %w", err)
-		}
-		config.Certificates = []tls.Certificate{pair}
-	}
-	return &http.Client{Transport: &http.Transport{TLSClientConfig: config}}, nil
 }

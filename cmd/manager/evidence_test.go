@@ -46,16 +46,16 @@ func TestEvidence(t *testing.T) {
 	var found evidence.Evidence
 	if o := execute(t, nil, "evidence", file, "--output", "json", "--names"); o.code != cli.ExitOK {
 		t.Fatal(o.stderr)
-	} else if err := json.Unmarshal([]byte(o.stdout), &found); err != nil || found.Snapshot.Revision != 17 ||
-		len(found.Needs) != 2 || found.Needs[0].Objects[0] != "a/left" {
+	} else if err := json.Unmarshal([]byte(o.stdout), &found); err != nil || found.Source.Revision != 17 ||
+		len(found.KeyUsage) != 2 || found.KeyUsage[0].Objects[0] != "a/left" {
 		t.Errorf("unexpected JSON output (error: %v): %s", err, o.stdout)
 	}
 	// The evidence format can be pasted into a plan.
 	o := execute(t, nil, "evidence", file, "--output", "evidence")
 	var plan v1alpha1.Evidence
 	err := yaml.UnmarshalStrict([]byte("scans:\n"+o.stdout), &plan)
-	if err != nil || len(plan.Scans) != 1 || plan.Scans[0].SHA256 != found.Snapshot.SHA256 ||
-		len(plan.Scans[0].Needs) != 2 || plan.Scans[0].Needs[0] != found.Needs[0].ScanNeed {
+	if err != nil || len(plan.Scans) != 1 || plan.Scans[0].SHA256 != found.Source.SHA256 ||
+		len(plan.Scans[0].Needs) != 2 || plan.Scans[0].Needs[0] != found.KeyUsage[0].ScanNeed {
 		t.Errorf("unexpected evidence output (error: %v): %s%s", err, o.stdout, o.stderr)
 	}
 	if o := execute(t, nil, "evidence", file); o.code != cli.ExitOK || !strings.Contains(o.stdout, "secrets") ||
@@ -67,7 +67,7 @@ func TestEvidence(t *testing.T) {
 		t.Fatal(err)
 	}
 	if o := execute(t, nil, "evidence", file, "--transit-key", key); o.code != cli.ExitCheckFailed ||
-		!strings.Contains(o.stdout, evidence.LostMissing) || o.stderr != "" {
+		!strings.Contains(o.stdout, evidence.KeyMissing) || o.stderr != "" {
 		t.Errorf("outdated key: unexpected result %+v", o)
 	}
 	if o := execute(t, nil, "evidence", file, "--transit-key", file); o.code != cli.ExitUsage ||

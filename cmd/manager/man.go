@@ -20,7 +20,7 @@ func manSections(cmd *cobra.Command) cli.ManSections {
 	}
 	if path == "rewrite" {
 		s.ExitStatus = append(s.ExitStatus,
-			cli.ManEntry{Name: "4", Text: "a KMSRotationPlan is not RewriteSafe; no objects were rewritten"})
+			cli.ManEntry{Name: "4", Text: "a KMSRotationPlan is not RewriteSafe, etcd has too little space, or admission changes an object"})
 	}
 	if usesCluster {
 		s.ExitStatus = append(s.ExitStatus, cli.ManEntry{Name: "5", Text: "the cluster is unreachable or rejected a request"})
@@ -33,8 +33,10 @@ func manSections(cmd *cobra.Command) cli.ManSections {
 	}
 	if path == "evidence" {
 		s.ExitStatus = append(s.ExitStatus,
-			cli.ManEntry{Name: "4", Text: "stored objects still depend on the key given by --transit-key"},
-			cli.ManEntry{Name: "5", Text: "the snapshot is corrupt or truncated, or etcd rejected the request"})
+			cli.ManEntry{Name: "4", Text: "an encryption check or a key check failed"},
+			cli.ManEntry{Name: "5", Text: "the source is unreadable, corrupt or truncated, or contains no Kubernetes objects"},
+			cli.ManEntry{Name: "6", Text: "no check failed, but the result of one is unknown"})
+		s.Environment = append(s.Environment, cli.ManEntry{Name: "TMPDIR", Text: "the directory for temporary copies of the source"})
 	}
 	if isRoot || path == "node-reporter" {
 		s.Environment = append(s.Environment,

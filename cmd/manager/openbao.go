@@ -1,17 +1,14 @@
 package main
 
 import (
-	"encoding/json"
-	"errors"
 	"os"
+	"runtime/debug"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/baokms/baokms/internal/cli"
 	"github.com/baokms/baokms/internal/controller/openbaocluster"
-	"github.com/baokms/baokms/internal/controller/openbaocluster/render"
-	"github.com/baokms/baokms/internal/controller/openbaocluster/snapshot"
 )
 
 // openbaoNamespace is where config/openbao installs the controller and its clusters.
@@ -22,8 +19,9 @@ func (a *app) openbaoCommand() *cobra.Command {
 		Use:   "openbao",
 		Short: "Run the OpenBaoCluster controller",
 		Long: `openbao initializes each OpenBaoCluster once, then reconciles its certificates,
-volumes and Raft voters. It never modifies a key. It logs to standard error and
-runs until it receives SIGTERM or SIGINT. OpenBao keeps running without it.
+volumes and Raft voters. It never modifies a provider's key. It logs to standard
+error and runs until it receives SIGTERM or SIGINT. OpenBao keeps running
+without it.
 
 With leader election, only the replica that holds the Lease is active.
 
@@ -48,10 +46,14 @@ The exit code is 5 if the controller cannot start or loses its Lease.`,
 		if len(options.Namespaces) == 0 {
 			options.Namespaces = []string{o.LeaseNamespace}
 		}
+		// The controller is mostly idle, so trade CPU time for a lower memory peak.
+		if os.Getenv("GOGC") == "" {
+			debug.SetGCPercent(50)
+		}
 		run := func() error { return openbaocluster.Run(cmd.Context(), config, options) }
 		return runAndLog(o.Logger, "manager", run, "namespaces", options.Namespaces)
 	}
-	cmd.AddCommand(a.reloadCommand(), a.snapshotCommand())
+	cmd.AddCommand(a.reloadCommand(), a.snapshotCommand(), a.checkBackupsCommand(), a.restoreCommand(), a.prepareDrillCommand(), a.drillCommand())
 	return cmd
 }
 
@@ -75,55 +77,6 @@ when the content has changed.`,
 		}
 		r := openbaocluster.Reloader{File: *file, ProcDir: "/proc", Interval: 10 * time.Second, Logger: logs.setUpLogger(os.Stderr)}
 		return runtimeError(r.Run(cmd.Context()))
-	}
-	return cmd
-}
-
-// terminationLog is the default path of a container's termination message.
-const terminationLog = "/dev/termination-log"
-
-// snapshotCommand returns the command that snapshot Jobs run.
-func (a *app) snapshotCommand() *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "snapshot",
-		Short: "Save an OpenBao Raft snapshot to a directory",
-		Long: `snapshot downloads a Raft snapshot from the OpenBao leader, verifies it, saves
-it in a directory and deletes the oldest snapshots there. The controller runs
-this command in Jobs (see spec.snapshots).
-
-It prints the snapshot's file name, size and time as JSON.`,
-		Example: `  bao-kms-manager openbao snapshot --address https://bao.keys.svc:8200 \
-    --server-name bao.keys.svc --ca ca.crt --token token --dir /snapshots`,
-		Args: cobra.NoArgs,
-	}
-	flags, o := cmd.Flags(), snapshot.Options{}
-	flags.StringVar(&o.Address, "address", "", "`URL` of any OpenBao node")
-	flags.StringVar(&o.ServerName, "server-name", "", "TLS server `name` in the nodes' certificates")
-	flags.StringVar(&o.CAFile, "ca", "", "`path` of the CA certificate")
-	flags.StringVar(&o.TokenFile, "token", "", "`path` of a service account token")
-	flags.StringVar(&o.Mount, "mount", render.AuthMount, "mount `path` of the JWT auth method")
-	flags.StringVar(&o.Role, "role", render.RoleSnapshot, "JWT auth `role`")
-	flags.StringVar(&o.Dir, "dir", ".", "`directory` in which to store snapshots")
-	flags.StringVar(&o.Name, "name", "openbao", "snapshot file name `prefix`")
-	flags.IntVar(&o.Keep, "keep", 28, "maximum number of snapshots to retain")
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if o.Address == "" || o.CAFile == "" || o.TokenFile == "" || o.Keep < 1 {
-			return cli.UsageError("--address, --ca and --token are required, and --keep must be at least 1")
-		}
-		result, err := snapshot.Take(cmd.Context(), o)
-		var message []byte
-		if err == nil {
-			message, err = json.Marshal(result)
-		}
-		if err != nil {
-			message = []byte(err.Error())
-		} else {
-			_, err = a.stdout.Write(append(message, '\n'))
-		}
-		if _, statErr := os.Stat(terminationLog); statErr == nil {
-			err = errors.Join(err, os.WriteFile(terminationLog, message, 0o600))
-		}
-		return runtimeError(err)
 	}
 	return cmd
 }

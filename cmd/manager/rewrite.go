@@ -8,16 +8,18 @@ import (
 	"strings"
 	"time"
 
+	"github.com/go-logr/logr"
 	"github.com/spf13/cobra"
 	"k8s.io/apimachinery/pkg/api/meta"
+	apiresource "k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/klog/v2"
 
 	"github.com/baokms/baokms/api/v1alpha1"
 	"github.com/baokms/baokms/internal/cli"
 	"github.com/baokms/baokms/internal/controller/kmsrotationplan/view"
 	"github.com/baokms/baokms/internal/rewrite"
-	"github.com/baokms/baokms/internal/text"
 )
 
 func (a *app) rewriteCommand() *cobra.Command {
@@ -25,13 +27,20 @@ func (a *app) rewriteCommand() *cobra.Command {
 		Use:   "rewrite RESOURCE...",
 		Short: "Re-encrypt stored objects with the active key",
 		Long: `rewrite makes the API server re-encrypt all objects of the given resources that
-are stored with an older key or in plaintext. It does not change their content,
-requests only their metadata, and skips objects that are up to date.
+are stored with an older key or in plaintext. It sends each object a patch that
+changes no field. Mutating webhooks and policies can still change the object, so
+rewrite tests every patch with a server-side dry run and stops at the first
+change. Use --dry-run to preview the objects, sizes, webhooks and changes.
+rewrite also stops if the API server's metrics show that it writes plaintext.
+
+etcd keeps both copies of a rewritten object until the next compaction. rewrite
+pauses for compaction when the database grows beyond 80% of its quota, and does
+not start above 90%.
 
 RESOURCE is a name from 'bao-kms-manager evidence' (secrets, services/specs,
 example.org/things) or a kubectl name (deployments.apps). You need permission to
-list and patch it in all namespaces, and to list KMSRotationPlans and
-KMSNodeReports if their CRDs are installed.
+get, list and patch it in all namespaces, to get /metrics, and to list
+KMSRotationPlans and KMSNodeReports if their CRDs are installed.
 
 The command starts only if every KMSRotationPlan for this cluster's keys is
 RewriteSafe or Retired. Without a plan there is no such check: wait until every
@@ -40,39 +49,76 @@ node uses the new key, then wait five more minutes.
 Objects that the API server rejects are reported and skipped. You can interrupt
 the command at any time and run it again to resume. Afterward, run
 'bao-kms-manager evidence' to verify that no object was missed.`,
-		Example: `  bao-kms-manager rewrite secrets configmaps
+		Example: `  bao-kms-manager rewrite --dry-run secrets configmaps
+  bao-kms-manager rewrite secrets configmaps
+
+  # Limit the load on a cluster whose etcd has a larger quota
+  bao-kms-manager rewrite --rate 50 --etcd-quota 8Gi secrets
 
   # Use resource names from the evidence command
   bao-kms-manager rewrite services/specs example.org/things`,
 		Args: cobra.MinimumNArgs(1),
 	}
-	cluster := addKubeconfigFlags(cmd)
-	ignorePlans := cmd.Flags().Bool("ignore-plans", false, "start even if a KMSRotationPlan is not RewriteSafe or cannot be read")
+	run := &rewriteRun{app: a, cluster: addKubeconfigFlags(cmd)}
+	flags := cmd.Flags()
+	flags.BoolVar(&run.options.DryRun, "dry-run", false, "report what a rewrite would do, without storing any object")
+	flags.BoolVar(&run.options.AllowChanges, "allow-changes", false, "store objects even if a mutating webhook or policy changes them")
+	flags.BoolVar(&run.allowPlaintext, "allow-plaintext", false, "continue if the API server writes plaintext, which decrypts the objects")
+	flags.UintVar(&run.options.Rate, "rate", 500, "maximum `number` of objects per second, or 0 for no limit")
+	flags.Func("etcd-quota", "etcd's --quota-backend-bytes as a `size` such as 8Gi (default from kubeadm's etcd pods, or 2Gi)", run.setQuota)
+	flags.BoolVar(&run.skipSpaceCheck, "skip-space-check", false, "do not check the database size or pause for compaction")
+	flags.BoolVar(&run.ignorePlans, "ignore-plans", false, "start even if a KMSRotationPlan is not RewriteSafe or cannot be read")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		config, _, err := cluster.loadConfig()
-		if err != nil {
+		ctx := klog.NewContext(cmd.Context(), logr.Discard()) // client-go would log errors that are also returned
+		if err := run.createRewriter(); err != nil {
 			return err
 		}
-		rewriter, err := rewrite.New(config)
-		if err != nil {
-			return runtimeError(err)
-		}
-		served, discoveryErr := rewriter.DiscoverResources(cmd.Context())
-		if len(served) == 0 {
-			return runtimeError(discoveryErr)
-		}
-		targets, err := resolveResources(args, served)
-		if err != nil {
-			return runtimeError(errors.Join(err, discoveryErr))
-		}
-		if !*ignorePlans {
-			if err := cluster.checkRewriteSafe(cmd.Context()); err != nil {
-				return err
-			}
-		}
-		return a.rewriteResources(cmd.Context(), rewriter, targets)
+		return run.rewriteResources(ctx, args)
 	}
 	return cmd
+}
+
+func (r *rewriteRun) setQuota(value string) error {
+	quota, err := apiresource.ParseQuantity(value)
+	if err != nil || quota.Value() <= 0 {
+		return errors.New("specify a positive size, such as 8Gi or 8589934592")
+	}
+	r.quota = quota.Value()
+	return nil
+}
+
+func (r *rewriteRun) createRewriter() error {
+	config, _, err := r.cluster.loadConfig()
+	if err != nil {
+		return err
+	}
+	r.line, r.options.OnProgress = cli.NewProgress(r.stderr, r.getenv), r.showProgress
+	r.rewriter, err = rewrite.New(config, r.options)
+	return runtimeError(err)
+}
+
+// rewriteResources resolves the names, checks the plans and runs the rewrite.
+func (r *rewriteRun) rewriteResources(ctx context.Context, names []string) error {
+	served, discoveryErr := r.rewriter.DiscoverResources(ctx)
+	if len(served) == 0 {
+		return runtimeError(discoveryErr)
+	}
+	resources, err := resolveResources(names, served)
+	if err != nil {
+		return runtimeError(errors.Join(err, discoveryErr))
+	}
+	var planErr error
+	if !r.ignorePlans {
+		planErr = r.cluster.checkRewriteSafe(ctx)
+	}
+	// A dry run is useful while a plan is settling, so it reports the plan last.
+	if planErr != nil && !r.options.DryRun {
+		return planErr
+	}
+	if err := r.execute(ctx, resources); err != nil {
+		return explainRewriteError(err)
+	}
+	return planErr
 }
 
 // resolveResources maps names to API resources and removes duplicates.
@@ -135,50 +181,4 @@ func findRewriteBlockers(plans []v1alpha1.KMSRotationPlan, reports []v1alpha1.KM
 		}
 	}
 	return blockers
-}
-
-// rewriteResources rewrites each resource and prints a summary line for it.
-func (a *app) rewriteResources(ctx context.Context, rewriter *rewrite.Rewriter, resources []schema.GroupVersionResource) error {
-	complete, line := true, cli.NewProgress(a.stderr, a.getenv)
-	for _, resource := range resources {
-		name, start := resource.GroupResource(), time.Now()
-		p, err := rewriter.Rewrite(ctx, resource, func(progress rewrite.Progress, rejection error) {
-			if rejection != nil {
-				line.Clear()
-				fmt.Fprintf(a.stderr, "rejected: %s %s\n", name, text.Escape(rejection.Error()))
-			}
-			line.Show("%s: %s", name, formatProgress(progress, time.Since(start)))
-		})
-		line.Clear()
-		if err != nil && ctx.Err() != nil {
-			err = errors.New("interrupted")
-		}
-		switch {
-		case err != nil && p.Total == 0:
-			return runtimeError(err)
-		case err != nil:
-			return runtimeError(fmt.Errorf("%s: stopped at %d of %d: %w; run the same command again to resume", name, p.Done, p.Total, err))
-		}
-		if _, err := fmt.Fprintf(a.stdout, "%s: %d objects, %d rewritten, %d rejected\n", name, p.Done, p.Written, p.Rejected); err != nil {
-			return err
-		}
-		complete = complete && p.Rejected == 0
-	}
-	if !complete {
-		return runtimeError(errors.New("rejected objects may still require an old key; fix the errors above and run the same command again"))
-	}
-	return nil
-}
-
-// formatProgress returns a progress line such as "34120 of 100000, 1240/s, 53s left".
-func formatProgress(p rewrite.Progress, elapsed time.Duration) string {
-	text := fmt.Sprintf("%d of %d", p.Done, p.Total)
-	switch {
-	case p.Waiting:
-		text += ", waiting for the API server"
-	case p.Done > 0 && elapsed >= time.Second:
-		left := time.Duration(float64(elapsed) / float64(p.Done) * float64(max(0, p.Total-p.Done)))
-		text += fmt.Sprintf(", %.0f/s, %s left", float64(p.Done)/elapsed.Seconds(), left.Round(time.Second))
-	}
-	return text
 }

@@ -1,13 +1,17 @@
 package main
 
 import (
+	"net/http"
+	"net/http/httptest"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/baokms/baokms/api/v1alpha1"
+	"github.com/baokms/baokms/internal/cli"
 )
 
 func TestResolveResources(t *testing.T) {
@@ -46,5 +50,17 @@ func TestFindRewriteBlockers(t *testing.T) {
 	}, time.Now())
 	if want := []string{"KMSRotationPlan settling: Wait.", "KMSRotationPlan no-reports: Wait."}; !slices.Equal(got, want) {
 		t.Errorf("blockers = %q, want %q", got, want)
+	}
+}
+
+func TestRewriteFailsIfDiscoveryIsEmpty(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		w.Write([]byte("{}"))
+	}))
+	defer server.Close()
+	result := execute(t, nil, "rewrite", "secrets", "--kubeconfig", writeKubeconfig(t, server.URL))
+	if result.code != cli.ExitRuntime || !strings.Contains(result.stderr, "no resources") {
+		t.Errorf("exit code %d, stderr %q", result.code, result.stderr)
 	}
 }

@@ -19,17 +19,22 @@ func (a *app) newDoctorCommand() *cobra.Command {
 capabilities, the Transit key, this node's key registry, the socket and the
 running provider. If a check fails, the checks that depend on it are skipped.
 
-Run it before the first start, before enabling encryption (with
+Run it before the first start, after changing the EncryptionConfiguration (with
 --encryption-config), and when troubleshooting. It works while the provider or
 the API server is down. Apart from logging in once, it changes nothing on the
 node or in OpenBao. Run it as the provider's user, so that it has the same file
 permissions. If that user cannot read the EncryptionConfiguration, pass the file
 on standard input.
 
+doctor also checks that an API server calls the provider. To check that the API
+server encrypts its writes, pass its metrics with --api-server-metrics. doctor
+does not inspect stored data; use 'bao-kms-manager evidence' for that.
+
 The exit code is 4 if any check failed, and 0 otherwise.`,
 		Example: `  runuser -u openbao-kms -- bao-kms-provider doctor
   runuser -u openbao-kms -- bao-kms-provider doctor \
     --encryption-config /etc/kubernetes/openbao-kms/encryption-config.yaml
+  bao-kms-provider doctor --api-server-metrics - < metrics.txt
   bao-kms-provider doctor --output json |
     jq '.checks[] | select(.result == "fail")'`,
 		Args: cobra.NoArgs,
@@ -37,9 +42,14 @@ The exit code is 4 if any check failed, and 0 otherwise.`,
 	path, format := addConfigFlag(cmd), cli.AddOutputFlag(cmd)
 	encryption := cmd.Flags().String("encryption-config", "",
 		"EncryptionConfiguration `file` to check against this provider, or - for standard input")
+	metrics := cmd.Flags().String("api-server-metrics", "",
+		"`file` with the /metrics output of this node's API server, or - for standard input")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if *encryption == "-" && *metrics == "-" {
+			return cli.UsageError("only one of --encryption-config and --api-server-metrics can read standard input")
+		}
 		return a.runReport(cmd.Context(), *path, *format, func(ctx context.Context, o doctor.Options) (*output.Report, error) {
-			o.EncryptionConfig, o.ManifestDir = *encryption, config.ManifestDir
+			o.EncryptionConfig, o.APIServerMetrics, o.ManifestDir = *encryption, *metrics, config.ManifestDir
 			return doctor.Doctor(ctx, o), nil
 		})
 	}

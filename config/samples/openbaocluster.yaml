@@ -1,5 +1,5 @@
 # A three-voter OpenBao cluster that tolerates one failure. It runs in a management cluster and
-# stores keys for other clusters. Create the two Secrets first; see docs/openbao.md.
+# stores keys for other clusters. Create the two Secrets first; see docs/openbao/install.md.
 apiVersion: kms.baokms.io/v1alpha1
 kind: OpenBaoCluster
 metadata:

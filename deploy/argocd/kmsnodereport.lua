@@ -11,6 +11,9 @@ for _, condition in ipairs(status.conditions) do
   if condition.type == "ProviderReachable" and condition.status ~= "True" then
     return {status = "Degraded", message = condition.message}
   end
+  if condition.type == "APIServerEncrypting" and condition.status == "False" then
+    return {status = "Degraded", message = condition.message}
+  end
 end
 if status.report == nil then
   return {status = "Progressing", message = "The provider has not reported yet."}

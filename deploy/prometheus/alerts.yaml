@@ -16,6 +16,8 @@
 #         static_configs:
 #           - targets: [10.0.0.11:8081, 10.0.0.12:8081, 10.0.0.13:8081]
 #             labels: {cluster: workload-a}
+#   OpenBaoKMSPlaintextWrites also requires the metrics of each kube-apiserver, scraped directly rather than through
+#   a load balancer. kube-prometheus does this by default.
 #
 # Multiple clusters
 #   Providers with the same `job` and `cluster` labels are treated as one Kubernetes cluster and must use the same key.
@@ -23,7 +25,8 @@
 #   static_configs or relabel_configs. `external_labels` do not work because rule expressions cannot see them.
 #
 # Severity
-#   critical   Page the on-call engineer. Reads or writes are failing on the node, or will fail within minutes.
+#   critical   Page the on-call engineer. Reads or writes are failing on the node or will fail within minutes,
+#              or data is being stored unencrypted.
 #   warning    Investigate on the same day.
 #
 # Thresholds assume the provider's defaults: status.probeInterval 30s, status.statusMaxStaleness 2m, openbao.timeout 2s,
@@ -173,6 +176,61 @@ groups:
             `kms.request` log entry and file a bug with its `panic_at` field and the provider version. If every request
             panics after an upgrade, roll back to the previous version.
           runbook_url: https://github.com/baokms/baokms/blob/main/docs/troubleshoot.md#error-classes
+
+  - name: openbao-kms-apiserver
+    rules:
+      # An API server calls Status every minute, and reconnects within 144s of a provider outage.
+      # The value is a duration, so `for` is unnecessary.
+      - alert: OpenBaoKMSProviderUnused
+        expr: openbao_kms_apiserver_idle_seconds >= 180
+        labels:
+          severity: critical
+        annotations:
+          summary: >-
+            {{ $labels.instance }}{{ with $labels.cluster }} of cluster {{ . }}{{ end }}: no API server has called the KMS
+            provider for {{ $value | humanizeDuration }}
+          description: >-
+            The node's API server is stopped, cannot reach the socket, or is running without this provider. Without the
+            provider, it cannot read encrypted objects and might store new Secrets in plaintext. Verify that
+            kube-apiserver has the --encryption-provider-config flag and that the file lists the provider.
+          runbook_url: https://github.com/baokms/baokms/blob/main/docs/troubleshoot.md#unused-provider
+
+      # The three operands select:
+      #   1. Recent plaintext writes. The first write creates the series, which increase() misses.
+      #   2. Resources that should be encrypted, as opposed to exclusions from a wildcard. Before Kubernetes
+      #      1.32 there is no resource label, so the API server must have encrypted nothing recently.
+      #   3. API servers that have a KMS v2 provider.
+      - alert: OpenBaoKMSPlaintextWrites
+        expr: |-
+          sum by (job, cluster, instance, resource) (
+            increase(apiserver_storage_transformation_operations_total{transformation_type="to_storage", transformer_prefix=~"|identity", status="OK"}[5m]) > 0
+            or (
+              apiserver_storage_transformation_operations_total{transformation_type="to_storage", transformer_prefix=~"|identity", status="OK"}
+              unless apiserver_storage_transformation_operations_total offset 5m
+              and on (job, cluster, instance) up offset 5m == 1
+            )
+          )
+          and on (job, cluster, instance, resource) (
+            apiserver_storage_transformation_operations_total{resource="secrets"}
+            or apiserver_storage_transformation_operations_total{resource!="", transformer_prefix=~"k8s:enc:.+"}
+            or (
+              apiserver_storage_transformation_operations_total{resource=""}
+              unless on (job, cluster, instance)
+              increase(apiserver_storage_transformation_operations_total{transformation_type="to_storage", transformer_prefix=~"k8s:enc:.+"}[2m]) > 0
+            )
+          )
+          and on (job, cluster, instance) apiserver_envelope_encryption_key_id_hash_status_last_timestamp_seconds
+        labels:
+          severity: critical
+        annotations:
+          summary: >-
+            {{ $labels.instance }}{{ with $labels.cluster }} of cluster {{ . }}{{ end }}: the API server stored {{ or
+            $labels.resource "objects" }} in plaintext
+          description: >-
+            The API server's EncryptionConfiguration lists identity first. List the kms provider first, then rewrite the
+            objects. This alert resolves five minutes after the last plaintext write, even if the configuration is still
+            incorrect and the plaintext is still in etcd.
+          runbook_url: https://github.com/baokms/baokms/blob/main/docs/troubleshoot.md#plaintext-writes
 
   - name: openbao-kms-key
     rules:

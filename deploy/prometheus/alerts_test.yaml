@@ -512,3 +512,51 @@ tests:
         eval_time: 5m
         exp_samples:
           - {labels: 'ALERTS{alertname="OpenBaoKMSEndpointQuarantined",alertstate="firing",severity="warning",job="kms",instance="n1"}', value: 1}
+
+  - name: an API server stops calling the provider and resumes
+    interval: 30s
+    input_series:
+      - {series: 'openbao_kms_apiserver_idle_seconds{job="kms",instance="n1"}', values: '0+30x9 5 35'}
+      # An API server restart misses one call.
+      - {series: 'openbao_kms_apiserver_idle_seconds{job="kms",instance="n2"}', values: '0 30 0+30x4 0 30 0 30 0'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 2m30s}
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 3m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="OpenBaoKMSProviderUnused",alertstate="firing",severity="critical",job="kms",instance="n1"}', value: 1}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 5m}
+
+  - name: plaintext writes fire only for resources that should be encrypted
+    interval: 30s
+    input_series:
+      # One plaintext Secret, a formerly encrypted resource and an excluded resource.
+      - {series: 'up{instance="a"}', values: '1x60'}
+      - {series: 'apiserver_envelope_encryption_key_id_hash_status_last_timestamp_seconds{instance="a"}', values: '1x60'}
+      - {series: 'apiserver_storage_transformation_operations_total{instance="a",resource="secrets",status="OK",transformation_type="to_storage"}', values: '_x12 1x48'}
+      - {series: 'apiserver_storage_transformation_operations_total{instance="a",resource="configmaps",status="OK",transformation_type="to_storage"}', values: '3x11 4x48'}
+      - {series: 'apiserver_storage_transformation_operations_total{instance="a",resource="configmaps",status="OK",transformation_type="to_storage",transformer_prefix="k8s:enc:kms:v2:p:"}', values: '9x60'}
+      - {series: 'apiserver_storage_transformation_operations_total{instance="a",resource="events",status="OK",transformation_type="to_storage"}', values: '1+5x60'}
+      # A new target with plaintext writes from before the installation.
+      - {series: 'up{instance="b"}', values: '_x12 1x48'}
+      - {series: 'apiserver_envelope_encryption_key_id_hash_status_last_timestamp_seconds{instance="b"}', values: '_x12 1x48'}
+      - {series: 'apiserver_storage_transformation_operations_total{instance="b",resource="secrets",status="OK",transformation_type="to_storage"}', values: '_x12 7x48'}
+      # Kubernetes 1.29 with identity first, and with an excluded resource.
+      - {series: 'up{instance="c"}', values: '1x60'}
+      - {series: 'apiserver_envelope_encryption_key_id_hash_status_last_timestamp_seconds{instance="c"}', values: '1x60'}
+      - {series: 'apiserver_storage_transformation_operations_total{instance="c",status="OK",transformation_type="to_storage"}', values: '3x11 4x48'}
+      - {series: 'up{instance="d"}', values: '1x60'}
+      - {series: 'apiserver_envelope_encryption_key_id_hash_status_last_timestamp_seconds{instance="d"}', values: '1x60'}
+      - {series: 'apiserver_storage_transformation_operations_total{instance="d",status="OK",transformation_type="to_storage"}', values: '1+5x60'}
+      - {series: 'apiserver_storage_transformation_operations_total{instance="d",status="OK",transformation_type="to_storage",transformer_prefix="k8s:enc:kms:v2:p:"}', values: '1+5x60'}
+      # An API server without a KMS provider.
+      - {series: 'apiserver_storage_transformation_operations_total{instance="e",resource="secrets",status="OK",transformation_type="to_storage"}', values: '1+5x60'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 5m30s}
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 6m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="OpenBaoKMSPlaintextWrites",alertstate="firing",severity="critical",instance="a",resource="secrets"}', value: 1}
+          - {labels: 'ALERTS{alertname="OpenBaoKMSPlaintextWrites",alertstate="firing",severity="critical",instance="a",resource="configmaps"}', value: 1}
+          - {labels: 'ALERTS{alertname="OpenBaoKMSPlaintextWrites",alertstate="firing",severity="critical",instance="c"}', value: 1}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 11m30s}

@@ -29,7 +29,7 @@ groups:
             Dependent Kubernetes clusters keep running on cached keys, but an API server that restarts may be unable to
             read Secrets. Do not delete any volumes or pods. Run `kubectl -n {{ $labels.openbao_namespace }} describe
             openbaocluster {{ $labels.openbao }}`, inspect the pods, and recover the unavailable nodes.
-          runbook_url: https://github.com/baokms/baokms/blob/main/docs/openbao.md#quorum-is-lost
+          runbook_url: https://github.com/baokms/baokms/blob/main/docs/openbao/recover-quorum.md
 
       # Clusters with one or two voters never tolerate a failure and are excluded. 15m allows for a
       # node reboot or a rolling update.
@@ -47,7 +47,7 @@ groups:
             Voters are missing or unhealthy. Do not drain any nodes. Run `kubectl -n {{ $labels.openbao_namespace }}
             describe openbaocluster {{ $labels.openbao }}`; the RaftHealthy condition identifies the voter and the
             cause. If its node or volume is permanently lost, annotate its PVC as described in the runbook.
-          runbook_url: https://github.com/baokms/baokms/blob/main/docs/openbao.md#every-day
+          runbook_url: https://github.com/baokms/baokms/blob/main/docs/openbao/scale.md#replace-a-node
 
       # Snapshots are taken every six hours by default. Raise the threshold for longer intervals.
       - alert: OpenBaoSnapshotStale
@@ -65,7 +65,41 @@ groups:
             A restore would lose all data written since the last snapshot, including new keys. Run `kubectl -n
             {{ $labels.openbao_namespace }} describe openbaocluster {{ $labels.openbao }}`; the SnapshotsReady condition
             explains the last failure.
-          runbook_url: https://github.com/baokms/baokms/blob/main/docs/openbao.md#when-something-is-wrong
+          runbook_url: https://github.com/baokms/baokms/blob/main/docs/openbao/backup.md#troubleshoot-backups
+
+      # Providers may use a new version after two minutes (rotation.activationDelay). The alert also
+      # fires if snapshots are disabled.
+      - alert: OpenBaoKeyNotBackedUp
+        expr: >-
+          max by (cluster, openbao_namespace, openbao, key) (last_over_time(baokms_openbao_key_latest_version[1m30s]))
+          > max by (cluster, openbao_namespace, openbao, key) (last_over_time(baokms_openbao_key_backed_up_version[1m30s]))
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: >-
+            OpenBao {{ $labels.openbao }}{{ with $labels.cluster }} of cluster {{ . }}{{ end }}: version {{ $value }} of
+            {{ $labels.key }} has no backup
+          description: >-
+            If OpenBao is lost, data encrypted with this version is unrecoverable. Do not rewrite Secrets. Run `kubectl -n
+            {{ $labels.openbao_namespace }} describe openbaocluster {{ $labels.openbao }}` and check spec.snapshots and the
+            SnapshotsReady condition.
+          runbook_url: https://github.com/baokms/baokms/blob/main/docs/openbao/backup.md#troubleshoot-backups
+
+      # 1h allows time to create a new key. A key that disappears causes OpenBaoDegraded sooner.
+      - alert: OpenBaoKeyMissing
+        expr: >-
+          max by (cluster, openbao_namespace, openbao, key) (last_over_time(baokms_openbao_key_latest_version[1m30s])) == 0
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: >-
+            OpenBao {{ $labels.openbao }}{{ with $labels.cluster }} of cluster {{ . }}{{ end }}: {{ $labels.key }} does not exist
+          description: >-
+            Run `kubectl -n {{ $labels.openbao_namespace }} describe openbaocluster {{ $labels.openbao }}` and check the
+            name in spec.kmsKeys. If a provider has used the key, restore a backup instead of re-creating the key.
+          runbook_url: https://github.com/baokms/baokms/blob/main/docs/openbao/restore.md#restore-an-older-backup
 
       # Failed API requests are retried within seconds, so 5m excludes transient errors.
       - alert: OpenBaoDegraded
@@ -83,7 +117,63 @@ groups:
           description: >-
             The controller cannot recover automatically. Run `kubectl -n {{ $labels.openbao_namespace }} describe
             openbaocluster {{ $labels.openbao }}`; the Degraded condition gives the next step.
-          runbook_url: https://github.com/baokms/baokms/blob/main/docs/openbao.md#when-something-is-wrong
+          runbook_url: https://github.com/baokms/baokms/blob/main/docs/openbao/troubleshoot.md
+
+      # cert-manager renews a 90-day CA with 30 days left, so 28 days excludes normal renewals.
+      - alert: OpenBaoCAExpiring
+        expr: >-
+          max by (cluster, openbao_namespace, openbao, certificate) (
+            last_over_time(baokms_openbao_certificate_expiration_timestamp_seconds{certificate=~"tls-ca|admin-ca"}[1m30s])
+          ) - time() < 28 * 86400
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: >-
+            OpenBao {{ $labels.openbao }}{{ with $labels.cluster }} of cluster {{ . }}{{ end }}:
+            {{ $labels.certificate }} expires within 28 days
+          description: >-
+            Clients cannot connect after tls-ca expires, and administrators cannot log in after admin-ca
+            expires. Replace the CA as described in the runbook.
+          runbook_url: https://github.com/baokms/baokms/blob/main/docs/openbao/tls.md
+
+      # The controller also starts a rotation by itself, but it cannot update the clients.
+      - alert: OpenBaoCARotationPending
+        expr: >-
+          max by (cluster, openbao_namespace, openbao) (
+            last_over_time(baokms_openbao_certificate_expiration_timestamp_seconds{certificate="next-tls-ca"}[1m30s])
+          )
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: >-
+            OpenBao {{ $labels.openbao }}{{ with $labels.cluster }} of cluster {{ . }}{{ end }}:
+            clients must trust a new CA
+          description: >-
+            Providers that lack the new CA will be unable to connect once it is in use. Install the current CA
+            bundle on every client, then complete the rotation as described in the runbook.
+          runbook_url: https://github.com/baokms/baokms/blob/main/docs/openbao/tls.md#replace-the-tls-ca
+
+      # 2h allows for the first drill and for several retries.
+      - alert: OpenBaoRestoreNotVerified
+        expr: >-
+          time() - max by (cluster, openbao_namespace, openbao) (
+            last_over_time(baokms_openbao_last_verified_restore_timestamp_seconds[1m30s])
+          ) > max by (cluster, openbao_namespace, openbao) (
+            last_over_time(baokms_openbao_restore_drill_interval_seconds[1m30s])
+          )
+        for: 2h
+        labels:
+          severity: warning
+        annotations:
+          summary: >-
+            OpenBao {{ $labels.openbao }}{{ with $labels.cluster }} of cluster {{ . }}{{ end }}:
+            a successful restore drill is overdue
+          description: >-
+            The backups may be unusable. Keep all seal keys, and check the RestoreVerified condition for the
+            cause.
+          runbook_url: https://github.com/baokms/baokms/blob/main/docs/openbao/restore-drills.md#investigate-a-failed-drill
 
       # The alerts above cannot fire without the controller. Only the leader exports these metrics,
       # and 10m allows for a rollout.
@@ -101,4 +191,4 @@ groups:
             OpenBao keeps running, but certificates are not renewed and node failures are not reported. Run `kubectl get
             pods,leases --all-namespaces | grep bao-kms-openbao` and check the lease holder's log. If the controller is
             running, check that Prometheus scrapes it with a token that can get /metrics.
-          runbook_url: https://github.com/baokms/baokms/blob/main/docs/openbao.md#watch-it
+          runbook_url: https://github.com/baokms/baokms/blob/main/docs/openbao.md#monitoring

@@ -27,6 +27,52 @@ tests:
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 16m, exp_samples: []}
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 30m, exp_samples: []}
 
+  - name: CA expiry, CA rotation and restore drills
+    interval: 1m
+    input_series:
+      - {series: 'baokms_openbao_certificate_expiration_timestamp_seconds{cluster="m",openbao_namespace="keys",openbao="bao",certificate="admin-ca"}', values: '950400x200'}
+      - {series: 'baokms_openbao_certificate_expiration_timestamp_seconds{cluster="m",openbao_namespace="keys",openbao="bao",certificate="next-tls-ca"}', values: '315360000x200'}
+      - {series: 'baokms_openbao_last_verified_restore_timestamp_seconds{cluster="m",openbao_namespace="keys",openbao="bao"}', values: '0x200'}
+      - {series: 'baokms_openbao_restore_drill_interval_seconds{cluster="m",openbao_namespace="keys",openbao="bao"}', values: '3600x200'}
+      - {series: 'baokms_openbao_certificate_expiration_timestamp_seconds{cluster="m",openbao_namespace="keys",openbao="healthy",certificate="tls-ca"}', values: '2592000x200'}
+      - {series: 'baokms_openbao_certificate_expiration_timestamp_seconds{cluster="m",openbao_namespace="keys",openbao="healthy",certificate="serving"}', values: '86400x200'}
+      - {series: 'baokms_openbao_last_verified_restore_timestamp_seconds{cluster="m",openbao_namespace="keys",openbao="healthy"}', values: '0x65 3900x65 7800x70'}
+      - {series: 'baokms_openbao_restore_drill_interval_seconds{cluster="m",openbao_namespace="keys",openbao="healthy"}', values: '3600x200'}
+    alert_rule_test:
+      - {alertname: OpenBaoCAExpiring, eval_time: 10m, exp_alerts: []}
+      - alertname: OpenBaoCAExpiring
+        eval_time: 190m
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: m, openbao_namespace: keys, openbao: bao, certificate: admin-ca}
+            exp_annotations:
+              summary: 'OpenBao bao of cluster m: admin-ca expires within 28 days'
+              description: >-
+                Clients cannot connect after tls-ca expires, and administrators cannot log in after admin-ca
+                expires. Replace the CA as described in the runbook.
+              runbook_url: https://github.com/baokms/baokms/blob/main/docs/openbao/tls.md
+      - {alertname: OpenBaoCARotationPending, eval_time: 10m, exp_alerts: []}
+      - alertname: OpenBaoCARotationPending
+        eval_time: 190m
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: m, openbao_namespace: keys, openbao: bao}
+            exp_annotations:
+              summary: 'OpenBao bao of cluster m: clients must trust a new CA'
+              description: >-
+                Providers that lack the new CA will be unable to connect once it is in use. Install the current CA
+                bundle on every client, then complete the rotation as described in the runbook.
+              runbook_url: https://github.com/baokms/baokms/blob/main/docs/openbao/tls.md#replace-the-tls-ca
+      - {alertname: OpenBaoRestoreNotVerified, eval_time: 10m, exp_alerts: []}
+      - alertname: OpenBaoRestoreNotVerified
+        eval_time: 190m
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: m, openbao_namespace: keys, openbao: bao}
+            exp_annotations:
+              summary: 'OpenBao bao of cluster m: a successful restore drill is overdue'
+              description: >-
+                The backups may be unusable. Keep all seal keys, and check the RestoreVerified condition for the
+                cause.
+              runbook_url: https://github.com/baokms/baokms/blob/main/docs/openbao/restore-drills.md#investigate-a-failed-drill
+
   - name: one cluster loses quorum and another is degraded
     interval: 30s
     input_series:
@@ -55,7 +101,7 @@ tests:
                 Dependent Kubernetes clusters keep running on cached keys, but an API server that restarts may be unable
                 to read Secrets. Do not delete any volumes or pods. Run `kubectl -n keys describe openbaocluster bao`,
                 inspect the pods, and recover the unavailable nodes.
-              runbook_url: https://github.com/baokms/baokms/blob/main/docs/openbao.md#quorum-is-lost
+              runbook_url: https://github.com/baokms/baokms/blob/main/docs/openbao/recover-quorum.md
 
   - name: snapshots fail for more than a day in one of two clusters
     interval: 1m
@@ -68,6 +114,27 @@ tests:
         eval_time: 32h
         exp_samples:
           - {labels: 'ALERTS{alertname="OpenBaoSnapshotStale",alertstate="firing",openbao_namespace="keys",openbao="bao",severity="warning"}', value: 1}
+
+  - name: one key is backed up promptly, one late, and one does not exist
+    interval: 1m
+    input_series:
+      - {series: 'baokms_openbao_key_latest_version{openbao_namespace="keys",openbao="bao",key="transit/prompt"}', values: '1 2x70'}
+      - {series: 'baokms_openbao_key_backed_up_version{openbao_namespace="keys",openbao="bao",key="transit/prompt"}', values: '1 1 2x69'}
+      - {series: 'baokms_openbao_key_latest_version{openbao_namespace="keys",openbao="bao",key="transit/late"}', values: '1 2x70'}
+      - {series: 'baokms_openbao_key_backed_up_version{openbao_namespace="keys",openbao="bao",key="transit/late"}', values: '1x9 2x61'}
+      - {series: 'baokms_openbao_key_latest_version{openbao_namespace="keys",openbao="bao",key="transit/missing"}', values: '0x71'}
+      - {series: 'baokms_openbao_key_backed_up_version{openbao_namespace="keys",openbao="bao",key="transit/missing"}', values: '0x71'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 2m, exp_samples: []}
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 4m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="OpenBaoKeyNotBackedUp",alertstate="firing",openbao_namespace="keys",openbao="bao",key="transit/late",severity="critical"}', value: 1}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 59m, exp_samples: []}
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 61m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="OpenBaoKeyMissing",alertstate="firing",openbao_namespace="keys",openbao="bao",key="transit/missing",severity="warning"}', value: 1}
 
   - name: a voter stays unavailable
     interval: 30s

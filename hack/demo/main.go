@@ -103,7 +103,7 @@ func (d *demo) run(ctx context.Context) error {
 			// The build has no timeout because it may have to compile Kubernetes.
 			{"Build the manager and install the Kubernetes binaries", func() error { return d.build.wait(ctx, d.console) }},
 			newStep("Start etcd and kube-apiserver with KMS encryption",
-				d.startEtcd, d.checkEncryptionConfig, d.startAPIServer),
+				d.startEtcd, d.startAPIServer, d.checkEncryptionConfig),
 			newStep("Create a Secret and a ConfigMap, and read the raw Secret from etcd",
 				d.createObjects, d.showStoredSecret),
 			newStep("Restart kube-apiserver and read both objects", d.restartAPIServer, d.verifyObjects),

@@ -39,10 +39,11 @@ func (d *clusterDemo) run(ctx context.Context, t *standaloneT) error {
 	d.printHeading("Deploy OpenBao on Kubernetes")
 	d.printLine("The first steps take about 30 seconds each.")
 	if err := d.runStep("Start a Kubernetes node and the OpenBaoCluster controller", func() error {
-		return t.catchFatal(func() { d.OpenBao = node.StartOpenBao(t, nil) })
+		return t.catchFatal(func() { d.OpenBao = node.StartOpenBao(t) })
 	}); err != nil {
 		return err
 	}
+	d.printCommand("kubectl apply --server-side -k config/openbao-base")
 	d.printCommand("kubectl apply --server-side -k OVERLAY")
 	if err := d.runOperation(t, operation{
 		title:      "Initialize OpenBao and scale it to three voters",

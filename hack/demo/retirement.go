@@ -99,7 +99,7 @@ func (d *demo) scanOldVersionUsage(ctx context.Context) (liveObjects int, inUse 
 		Usages []struct {
 			TransitVersion int `json:"transitVersion"`
 			Live           int `json:"live"`
-		} `json:"needs"`
+		} `json:"keyUsage"`
 	}
 	if err := json.Unmarshal([]byte(out), &scan); err != nil {
 		return 0, false, err

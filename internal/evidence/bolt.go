@@ -12,15 +12,22 @@ import (
 type boltReader struct {
 	content  []byte
 	pageSize uint64
+	// pageCount is the number of allocated pages according to the meta page.
+	pageCount uint64
+	// onPage, if set, is called for every page that is read.
+	onPage func(id uint64, page []byte)
 }
 
 // Constants of the bbolt file format.
 const (
-	magic        = 0xED0CDAED
+	boltMagic    = "\xed\xda\x0c\xed"
+	metaSize     = 64
 	headerSize   = 16
 	elementSize  = 16
 	branchPage   = 1
 	leafPage     = 2
+	metaPage     = 4
+	freelistPage = 16
 	bucketFlag   = 1
 	maxTreeDepth = 32 // a deeper tree indicates corruption
 )
@@ -36,20 +43,21 @@ func newBoltReader(content []byte) (p boltReader, root uint64, err error) {
 	var newest uint64
 	for i := range uint64(2) {
 		offset := i*p.pageSize + headerSize
-		if uint64(len(content)) < offset+64 {
+		if uint64(len(content)) < offset+metaSize {
 			break
 		}
-		meta := content[offset : offset+64]
+		meta := content[offset : offset+metaSize]
 		sum := fnv.New64a()
 		_, _ = sum.Write(meta[:56])
-		if binary.LittleEndian.Uint32(meta) != magic || binary.LittleEndian.Uint32(meta[4:]) != 2 ||
+		if string(meta[:4]) != boltMagic || binary.LittleEndian.Uint32(meta[4:]) != 2 ||
 			binary.LittleEndian.Uint64(meta[56:]) != sum.Sum64() {
 			continue
 		}
 		if txID := binary.LittleEndian.Uint64(meta[48:]); root == 0 || txID > newest {
 			newest, root = txID, binary.LittleEndian.Uint64(meta[16:])
+			p.pageCount = binary.LittleEndian.Uint64(meta[40:])
 		}
-		p = boltReader{content, uint64(binary.LittleEndian.Uint32(meta[8:]))}
+		p.content, p.pageSize = content, uint64(binary.LittleEndian.Uint32(meta[8:]))
 	}
 	if root == 0 || p.pageSize < 512 {
 		return boltReader{}, 0, errInvalidHeader
@@ -63,11 +71,45 @@ func (p boltReader) readPage(id uint64) ([]byte, error) {
 		return nil, errCorruptPage
 	}
 	page := p.content[id*p.pageSize:]
-	size := (uint64(binary.LittleEndian.Uint32(page[12:])) + 1) * p.pageSize
+	size := pageSpan(page) * p.pageSize
 	if binary.LittleEndian.Uint64(page) != id || size > uint64(len(page)) {
 		return nil, errCorruptPage
 	}
+	if p.onPage != nil {
+		p.onPage(id, page[:size])
+	}
 	return page[:size], nil
+}
+
+// hasHeader reports whether a page starts with its own ID and a valid type. Overflow pages do not.
+func (p boltReader) hasHeader(id uint64) bool {
+	page := p.content[id*p.pageSize:]
+	pageType, _ := readPageHeader(page)
+	return binary.LittleEndian.Uint64(page) == id &&
+		(pageType == branchPage || pageType == leafPage || pageType == metaPage || pageType == freelistPage)
+}
+
+// readPageHeader returns the type of a page and its number of elements.
+func readPageHeader(page []byte) (pageType uint16, count int) {
+	return binary.LittleEndian.Uint16(page[8:]), int(binary.LittleEndian.Uint16(page[10:]))
+}
+
+// pageSpan returns the number of pages that a page occupies with its overflow pages.
+func pageSpan(page []byte) uint64 { return uint64(binary.LittleEndian.Uint32(page[12:])) + 1 }
+
+// leafElement locates a key and its value in a page. The offsets are not validated.
+type leafElement struct {
+	flags                     uint32
+	keyStart, valueStart, end uint64
+}
+
+func readLeafElement(page []byte, index int) leafElement {
+	offset := headerSize + index*elementSize
+	element := page[offset : offset+elementSize]
+	keyStart := uint64(offset) + uint64(binary.LittleEndian.Uint32(element[4:]))
+	valueStart := keyStart + uint64(binary.LittleEndian.Uint32(element[8:]))
+	end := valueStart + uint64(binary.LittleEndian.Uint32(element[12:]))
+	return leafElement{binary.LittleEndian.Uint32(element), keyStart, valueStart, end}
 }
 
 // findBucket returns the root page of the named bucket, or nil if the bucket does not exist.
@@ -102,16 +144,14 @@ func (p boltReader) walkReverse(bucketRoot []byte, f func(flags uint32, key, val
 		if len(page) < headerSize || level > maxTreeDepth {
 			return errCorruptPage
 		}
-		pageType, count := binary.LittleEndian.Uint16(page[8:]), int(binary.LittleEndian.Uint16(page[10:]))
+		pageType, count := readPageHeader(page)
 		if headerSize+count*elementSize > len(page) || count == 0 && level > 0 {
 			return errCorruptPage
 		}
 		for i := count - 1; i >= 0; i-- {
-			offset := headerSize + i*elementSize
-			element := page[offset : offset+elementSize]
 			switch pageType {
 			case branchPage:
-				child, err := p.readPage(binary.LittleEndian.Uint64(element[8:]))
+				child, err := p.readPage(binary.LittleEndian.Uint64(page[headerSize+i*elementSize+8:]))
 				if err == nil {
 					err = visit(child, level+1)
 				}
@@ -119,18 +159,16 @@ func (p boltReader) walkReverse(bucketRoot []byte, f func(flags uint32, key, val
 					return err
 				}
 			case leafPage:
-				keyStart := uint64(offset) + uint64(binary.LittleEndian.Uint32(element[4:]))
-				valueStart := keyStart + uint64(binary.LittleEndian.Uint32(element[8:]))
-				end := valueStart + uint64(binary.LittleEndian.Uint32(element[12:]))
-				if end > uint64(len(page)) {
+				element := readLeafElement(page, i)
+				if element.end > uint64(len(page)) {
 					return errCorruptPage
 				}
-				key := page[keyStart:valueStart]
+				key := page[element.keyStart:element.valueStart]
 				if last != nil && bytes.Compare(key, last) >= 0 {
 					return errCorruptPage
 				}
 				last = key
-				if err := f(binary.LittleEndian.Uint32(element), key, page[valueStart:end]); err != nil {
+				if err := f(element.flags, key, page[element.valueStart:element.end]); err != nil {
 					return err
 				}
 			default:

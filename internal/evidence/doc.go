@@ -1,5 +1,6 @@
-// Package evidence scans an etcd snapshot or a k3s SQLite database and reports which Transit key
-// versions the stored objects require. It decrypts nothing, because the KMS v2 envelope stores the
+// Package evidence scans an etcd or kine database. It reports which Transit key versions the stored
+// objects require, whether they are encrypted as configured, and which discarded values remain in
+// the files. The scan needs no key, because the KMS v2 envelope stores the
 // key ID and version in plaintext. See docs/design/evidence.md.
 //
 // The scan fails closed: unrecognized values are counted as unknown, and a truncated or corrupt

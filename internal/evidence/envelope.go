@@ -20,10 +20,24 @@ const (
 	fieldAnnotations = 4
 )
 
+// Envelope is a stored value that bao-kms-provider encrypted. Its slices point into the source and
+// are valid only during the call to Options.OnEnvelope.
+type Envelope struct {
+	ProviderName, KeyID []byte
+	TransitVersion      int32
+	// Message is the API server's EncryptedObject in protobuf encoding, and Seed is its
+	// encryptedDEKSource.
+	Message, Seed    []byte
+	Resource, Object []byte
+	Live             bool
+}
+
 // keyRef identifies the key that encrypted a stored value. Its slices point into that value.
 type keyRef struct {
 	// provider is the provider's name in the EncryptionConfiguration.
 	provider, id []byte
+	// message is the EncryptedObject, and seed is its encrypted seed.
+	message, seed []byte
 	// version is the Transit key version, or 0 for a third-party provider.
 	version int32
 	// transit is true if the seed was wrapped by a Transit key, regardless of the provider.
@@ -35,12 +49,12 @@ var errInvalidEnvelope = errors.New("unrecognized KMS v2 envelope")
 // parseKeyRef extracts the key reference from a KMS v2 value without copying it. On error, the
 // caller must assume that the value may require any key.
 func parseKeyRef(value []byte) (k keyRef, err error) {
-	rest, isV2 := bytes.CutPrefix(value, []byte(encryptedPrefix+"kms:v2:"))
+	rest, isV2 := bytes.CutPrefix(value, []byte(kmsV2Prefix))
 	name, message, found := bytes.Cut(rest, []byte(":"))
 	if !isV2 || !found || len(name) == 0 {
 		return k, errInvalidEnvelope
 	}
-	k.provider = name
+	k.provider, k.message = name, message
 	var version []byte
 	hasVersion := false
 	err = forEachField(message, func(field protowire.Number, content []byte) error {
@@ -48,7 +62,7 @@ func parseKeyRef(value []byte) (k keyRef, err error) {
 		case fieldKeyID:
 			k.id = content
 		case fieldWrappedSeed:
-			k.transit = isTransit(content)
+			k.seed, k.transit = content, isTransit(content)
 		case fieldAnnotations:
 			name, text, err := readFieldPair(content, 1, 2)
 			if string(name) == versionAnnotation {

@@ -2,6 +2,7 @@ package evidence
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -20,23 +21,69 @@ const (
 // Evidence is the result of a scan. Live counts refer to current objects. Retained counts refer to
 // older revisions that etcd has not compacted, which still need their key to be read or restored.
 type Evidence struct {
-	APIVersion string   `json:"apiVersion"`
-	Kind       string   `json:"kind"`
-	Snapshot   Snapshot `json:"snapshot"`
-	// Needs counts the objects encrypted by bao-kms-provider, by key version and resource.
-	Needs []KeyUsage `json:"needs"`
-	// Others counts all remaining objects.
-	Others []OtherUsage `json:"others"`
-	// KeyCheck is nil until CheckKey is called.
-	KeyCheck *KeyCheck `json:"opening,omitempty"`
+	APIVersion string `json:"apiVersion"`
+	Kind       string `json:"kind"`
+	Source     Source `json:"source"`
+	Scope      Scope  `json:"scope"`
+	// KeyUsage counts the objects encrypted by bao-kms-provider, by key version and resource.
+	KeyUsage []KeyUsage `json:"keyUsage"`
+	// OtherUsage counts all remaining objects in the scope.
+	OtherUsage    []OtherUsage  `json:"otherUsage"`
+	OutsidePrefix OutsidePrefix `json:"outsidePrefix"`
+	Residue       Residue       `json:"residue"`
+	// Verdict and config are nil until Verify is called.
+	Verdict *Verdict `json:"verdict,omitempty"`
+	config  *EncryptionConfig
+	// KeyCheck is nil until DecryptSeeds or CompareKey is called.
+	KeyCheck *KeyCheck `json:"keyCheck,omitempty"`
 }
 
-// Snapshot identifies the scanned data.
-type Snapshot struct {
+// Source describes the scanned data.
+type Source struct {
+	// Kind is one of the Source constants.
+	Kind     string `json:"kind"`
 	SHA256   string `json:"sha256"`
 	Revision int64  `json:"revision"`
-	// Plans lists the names of the KMSRotationPlans in the snapshot.
+	// Incomplete is the reason why the source might lack stored objects, as a lowercase clause. It
+	// is empty if completeness was verified.
+	Incomplete string `json:"incomplete,omitempty"`
+	// NotInspected lists the places that can hold old values but were not read, as noun phrases.
+	NotInspected []string `json:"notInspected"`
+	// Plans lists the names of the stored KMSRotationPlans.
 	Plans []string `json:"plans"`
+}
+
+// Values of Source.Kind.
+const (
+	SourceEtcdSnapshot   = "etcd-snapshot"
+	SourceEtcdDatabase   = "etcd-database"
+	SourceEtcdDataDir    = "etcd-data-directory"
+	SourceEtcdLive       = "etcd-live"
+	SourceKineSQLite     = "kine-sqlite"
+	SourceKinePostgreSQL = "kine-postgresql"
+	SourceKineMySQL      = "kine-mysql"
+)
+
+// Scope records which keys were counted as objects.
+type Scope struct {
+	// Prefix is the requested key prefix, such as /registry. Empty selects every prefix.
+	Prefix string `json:"prefix,omitempty"`
+	// ObservedPrefixes lists the prefixes in the scope that contain Kubernetes objects.
+	ObservedPrefixes []string `json:"observedPrefixes"`
+}
+
+// OutsidePrefix counts the live and retained values outside the scope.
+type OutsidePrefix struct {
+	// Keys counts the values encrypted by bao-kms-provider.
+	Keys []v1alpha1.ScanKey `json:"keys,omitempty"`
+	// UnknownKey counts the encrypted values that might require any version of the Transit key.
+	UnknownKey int64 `json:"unknownKey"`
+	// OtherProvider counts the values encrypted by other providers.
+	OtherProvider int64 `json:"otherProvider"`
+	// Plaintext counts the unencrypted protobuf, JSON and CBOR values.
+	Plaintext int64 `json:"plaintext"`
+	// NonKubernetes counts the values in any other format.
+	NonKubernetes int64 `json:"nonKubernetes"`
 }
 
 // KeyUsage counts the objects of one resource that require one Transit key version.
@@ -69,46 +116,93 @@ func (o OtherUsage) HasUnknownKey() bool { return o.Encryption == Unknown || o.E
 
 // Scan converts the evidence to the form used in a KMSRotationPlan.
 func (e Evidence) Scan() v1alpha1.Scan {
-	s := v1alpha1.Scan{SHA256: e.Snapshot.SHA256, Revision: e.Snapshot.Revision, Plans: e.Snapshot.Plans}
-	for _, n := range e.Needs {
+	s := v1alpha1.Scan{
+		SHA256: e.Source.SHA256, Revision: e.Source.Revision, Plans: e.Source.Plans,
+		Source: e.Source.Kind, Incomplete: e.Source.Incomplete,
+		Prefix: e.Scope.Prefix, OutsidePrefix: e.OutsidePrefix.Keys, Unknown: e.OutsidePrefix.UnknownKey,
+	}
+	if e.Verdict != nil {
+		s.EncryptionConfigSHA256 = e.Verdict.EncryptionConfigSHA256
+	}
+	for _, n := range e.KeyUsage {
 		s.Needs = append(s.Needs, n.ScanNeed)
 	}
-	for _, o := range e.Others {
-		if o.HasUnknownKey() {
+	for _, o := range e.OtherUsage {
+		switch {
+		case o.HasUnknownKey():
 			s.Unknown += o.Live + o.Retained
+		case e.isRelevant(o):
+			s.Unprotected = append(s.Unprotected,
+				v1alpha1.ScanUnprotected{Encryption: o.Encryption, Resource: o.Resource, Live: o.Live, Retained: o.Retained})
 		}
 	}
 	return s
 }
 
-// finishScan returns the result of a completed scan. A prefix that matched no keys is an error,
-// because an empty result would suggest that no key version is in use.
-func (c *counter) finishScan(hash []byte, revision int64) (Evidence, error) {
-	if len(c.prefix) > 0 && len(c.groups) == 0 {
-		return Evidence{}, fmt.Errorf("no keys found under /%s; set --etcd-prefix to the value that the API server uses", c.prefix)
+var errNoObjects = errors.New("the database contains no Kubernetes objects")
+
+// finishScan returns the result of a completed scan of source, whose Plans it sets. A scan without
+// objects is an error, because an empty result would suggest that no key version is in use.
+func (c *counter) finishScan(source Source) (Evidence, error) {
+	if len(c.observedPrefixes) == 0 {
+		switch {
+		case len(c.prefix) > 0:
+			return Evidence{}, fmt.Errorf("%w under /%s; set --etcd-prefix to the value that the API server uses", errNoObjects, c.prefix)
+		case source.Incomplete != "":
+			return Evidence{}, fmt.Errorf("%w, and %s", errNoObjects, source.Incomplete)
+		default:
+			return Evidence{}, fmt.Errorf("%w; scan the database that the API server uses", errNoObjects)
+		}
 	}
 	e := c.buildEvidence()
-	e.Snapshot.SHA256, e.Snapshot.Revision = fmt.Sprintf("%x", hash), revision
+	e.Source = source
+	e.Source.Plans = append([]string{}, slices.Sorted(maps.Keys(c.plans))...)
+	e.Source.NotInspected = slices.Concat(source.NotInspected, []string{"other backups", "freed disk blocks"})
 	return e, nil
 }
 
 // buildEvidence returns the counts in a deterministic order.
 func (c *counter) buildEvidence() Evidence {
-	e := Evidence{APIVersion: APIVersion, Kind: Kind, Needs: []KeyUsage{}, Others: []OtherUsage{}}
-	e.Snapshot.Plans = append([]string{}, slices.Sorted(maps.Keys(c.plans))...)
-	for _, g := range slices.SortedFunc(maps.Values(c.groups), func(a, b *group) int {
-		return cmp.Or(strings.Compare(a.provider, b.provider), cmp.Compare(a.version, b.version), strings.Compare(a.encryption, b.encryption),
-			strings.Compare(a.resource, b.resource), strings.Compare(a.keyID, b.keyID))
-	}) {
+	e := Evidence{APIVersion: APIVersion, Kind: Kind, KeyUsage: []KeyUsage{}, OtherUsage: []OtherUsage{}, Residue: c.buildResidue()}
+	e.Scope.ObservedPrefixes = slices.Sorted(maps.Keys(c.observedPrefixes))
+	if len(c.prefix) > 0 {
+		e.Scope.Prefix = "/" + strings.TrimSuffix(string(c.prefix), "/")
+	}
+	for _, g := range slices.SortedFunc(maps.Values(c.groups), compareGroups) {
 		slices.Sort(g.objects)
-		if g.encryption != "" {
-			e.Others = append(e.Others, OtherUsage{g.encryption, g.resource, g.live, g.retained, g.objects})
-			continue
+		switch {
+		case g.resource == "":
+			e.OutsidePrefix.add(g)
+		case g.encryption != "":
+			e.OtherUsage = append(e.OtherUsage, OtherUsage{g.encryption, g.resource, g.live, g.retained, g.objects})
+		default:
+			e.KeyUsage = append(e.KeyUsage, KeyUsage{v1alpha1.ScanNeed{
+				ProviderName: g.provider, KeyIDHash: identity.Hash(g.keyID),
+				TransitVersion: g.version, Resource: g.resource, Live: g.live, Retained: g.retained,
+			}, g.objects})
 		}
-		e.Needs = append(e.Needs, KeyUsage{v1alpha1.ScanNeed{
-			ProviderName: g.provider, KeyIDHash: identity.Hash(g.keyID),
-			TransitVersion: g.version, Resource: g.resource, Live: g.live, Retained: g.retained,
-		}, g.objects})
 	}
 	return e
+}
+
+func compareGroups(a, b *group) int {
+	return cmp.Or(strings.Compare(a.provider, b.provider), cmp.Compare(a.version, b.version), strings.Compare(a.encryption, b.encryption),
+		strings.Compare(a.resource, b.resource), strings.Compare(a.keyID, b.keyID))
+}
+
+func (o *OutsidePrefix) add(g *group) {
+	switch total := g.live + g.retained; g.encryption {
+	case "":
+		o.Keys = append(o.Keys, v1alpha1.ScanKey{
+			ProviderName: g.provider, KeyIDHash: identity.Hash(g.keyID), TransitVersion: g.version, Live: g.live, Retained: g.retained,
+		})
+	case Unknown, Transit:
+		o.UnknownKey += total
+	case Identity:
+		o.Plaintext += total
+	case nonKubernetes:
+		o.NonKubernetes += total
+	default:
+		o.OtherProvider += total
+	}
 }

@@ -3,7 +3,6 @@ package evidence
 import (
 	"os"
 	"path/filepath"
-	"reflect"
 	"strings"
 	"testing"
 
@@ -37,7 +36,7 @@ func writeFiles(t *testing.T, contents ...string) []string {
 	return paths
 }
 
-func TestCheckKey(t *testing.T) {
+func TestCompareKey(t *testing.T) {
 	const (
 		key = `{"data": {"latest_version": 3, "min_available_version": 0, "min_decryption_version": 0,
 			"keys": {"1": 1715700000, "2": 1715800000, "3": "2024-05-15T20:00:00.5Z"}}}`
@@ -58,33 +57,34 @@ func TestCheckKey(t *testing.T) {
 		need   KeyUsage
 		others []OtherUsage
 		files  []string
-		want   KeyCheck
+		want   Result
+		reason string
 	}{
-		"versions-only":  {live, nil, []string{key}, KeyCheck{Decryptable: true, VersionsOnly: true}},
-		"matching-key":   {live, nil, []string{key, configuration}, KeyCheck{Decryptable: true}},
-		"other-provider": {live, []OtherUsage{otherUsage("aescbc", "things", 1, 0)}, []string{key, configuration}, KeyCheck{Decryptable: true}},
-		"recreated":      {live, nil, []string{configuration, recreated}, KeyCheck{Lost: []Lost{{live, LostReplaced}}}},
-		"restored":       {live, nil, []string{restored}, KeyCheck{Lost: []Lost{{live, LostMissing}}}},
-		"forbidden":      {live, nil, []string{raised}, KeyCheck{VersionsOnly: true, Lost: []Lost{{live, LostForbidden}}}},
-		"trimmed":        {live, nil, []string{trimmed}, KeyCheck{Lost: []Lost{{live, LostTrimmed}}}},
-		"old-revision":   {retained, nil, []string{trimmed}, KeyCheck{Decryptable: true, Lost: []Lost{{retained, LostTrimmed}}}},
-		"node-report":    {reported, nil, []string{report}, KeyCheck{Lost: []Lost{{reported, LostForbidden}}}},
-		"retired":        {reported, nil, []string{key, report}, KeyCheck{Lost: []Lost{{reported, LostRetired}}}},
-		"unknown": {live, []OtherUsage{otherUsage(Unknown, "things", 1, 0), otherUsage("aescbc", "things", 1, 0)}, []string{key, configuration},
-			KeyCheck{Lost: []Lost{{KeyUsage{ScanNeed: v1alpha1.ScanNeed{Resource: "things", Live: 1}}, LostUnknown}}}},
+		"versions-only":  {live, nil, []string{key}, ResultPassed, ""},
+		"matching-key":   {live, nil, []string{key, configuration}, ResultPassed, ""},
+		"other-provider": {live, []OtherUsage{otherUsage("aescbc", "things", 1, 0)}, []string{key, configuration}, ResultUnknown, ""},
+		"recreated":      {live, nil, []string{configuration, recreated}, ResultFailed, KeyReplaced},
+		"restored":       {live, nil, []string{restored}, ResultFailed, KeyMissing},
+		"forbidden":      {live, nil, []string{raised}, ResultFailed, KeyForbidden},
+		"trimmed":        {live, nil, []string{trimmed}, ResultFailed, KeyTrimmed},
+		"old-revision":   {retained, nil, []string{trimmed}, ResultUnknown, KeyTrimmed},
+		"node-report":    {reported, nil, []string{report}, ResultFailed, KeyForbidden},
+		"retired":        {reported, nil, []string{key, report}, ResultFailed, KeyRetired},
+		"unknown":        {live, []OtherUsage{otherUsage(Unknown, "things", 1, 0)}, []string{key, configuration}, ResultUnknown, ""},
 	} {
 		k, err := ReadTransitKey(writeFiles(t, c.files...))
 		if err != nil {
 			t.Errorf("%s: %v", name, err)
 			continue
 		}
-		e := Evidence{Needs: []KeyUsage{c.need}, Others: c.others}
-		e.CheckKey(k)
-		if c.want.Lost == nil {
-			c.want.Lost = []Lost{}
+		e := Evidence{KeyUsage: []KeyUsage{c.need}, OtherUsage: c.others}
+		e.CompareKey(k)
+		reason := ""
+		for _, problem := range e.KeyCheck.Problems {
+			reason += problem.Reason
 		}
-		if !reflect.DeepEqual(*e.KeyCheck, c.want) {
-			t.Errorf("%s: %+v, want %+v", name, *e.KeyCheck, c.want)
+		if e.KeyCheck.Result != c.want || reason != c.reason {
+			t.Errorf("%s: %+v, want %s with reason %q", name, *e.KeyCheck, c.want, c.reason)
 		}
 		goldentest.Check(t, "testdata/keycheck-"+name+".txt", e.Text())
 	}
@@ -103,5 +103,25 @@ func TestReadTransitKeyRejectsInvalidInput(t *testing.T) {
 	}
 	if k, err := ReadTransitKey(nil); k != nil || err != nil {
 		t.Errorf("ReadTransitKey(nil) = %v, %v; want nil, nil", k, err)
+	}
+}
+
+func TestOnlyCompleteDecryptionReportsDecryptable(t *testing.T) {
+	for name, c := range map[string]struct {
+		evidence Evidence
+		method   string
+		want     bool
+	}{
+		"decryption":          {Evidence{}, MethodDecryption, true},
+		"metadata":            {Evidence{}, MethodMetadata, false},
+		"incomplete source":   {Evidence{Source: Source{Incomplete: "the hash is missing"}}, MethodDecryption, false},
+		"unrecognized prefix": {Evidence{OutsidePrefix: OutsidePrefix{OtherProvider: 1}}, MethodDecryption, false},
+	} {
+		e := c.evidence
+		e.KeyUsage = []KeyUsage{{ScanNeed: v1alpha1.ScanNeed{KeyIDHash: v3KeyIDHash, Live: 1}}}
+		e.setKeyCheck(c.method, "", nil)
+		if got := strings.Contains(e.Text(), "decryptable"); got != c.want {
+			t.Errorf("%s: decryptable is %t, want %t", name, got, c.want)
+		}
 	}
 }

@@ -1,114 +1,100 @@
 package evidence
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"database/sql"
 	"encoding/binary"
+	"encoding/hex"
 	"errors"
-	"fmt"
 	"hash"
 	"hash/maphash"
-	"net/url"
-	"os"
-
-	_ "modernc.org/sqlite" // registers the database/sql driver
+	"strconv"
 )
 
-// sqliteMagic is the header of an SQLite file.
-const sqliteMagic = "SQLite format 3\x00"
+// kineRowsQuery selects the revisions from newest to oldest in every SQL dialect. It omits old_value
+// while the row that it was copied from still exists.
+const kineRowsQuery = `
+	SELECT id, name, deleted, value, CASE
+		WHEN NOT EXISTS (SELECT 1 FROM kine AS replaced WHERE replaced.id = kine.prev_revision AND replaced.name = kine.name)
+		THEN old_value END
+	FROM kine ORDER BY id DESC`
 
-// scanKine scans the SQLite database of k3s, in which kine stores one row per revision. k3s may be
-// running. The hash covers the rows instead of the file, because recent rows may exist only in the
-// write-ahead log (WAL).
-func scanKine(ctx context.Context, file *os.File, o Options) (Evidence, error) {
-	info, err := file.Stat()
-	if err != nil {
-		return Evidence{}, wrapKineError(err)
-	}
-	path := file.Name()
-	// Without a WAL there is no writer. Immutable mode stops SQLite from creating a WAL next to a
-	// backup.
-	options := url.Values{"mode": {"ro"}}
-	if _, err := os.Stat(path + "-wal"); errors.Is(err, os.ErrNotExist) {
-		options.Set("immutable", "1")
-	}
-	db, err := sql.Open("sqlite", (&url.URL{Scheme: "file", Opaque: (&url.URL{Path: path}).EscapedPath(),
-		RawQuery: options.Encode()}).String())
-	if err != nil {
-		return Evidence{}, err
-	}
-	defer func() { _ = db.Close() }()
-	// A single transaction provides a consistent view.
-	tx, err := db.BeginTx(ctx, &sql.TxOptions{ReadOnly: true})
-	if err != nil {
-		return Evidence{}, wrapKineError(err)
-	}
-	defer func() { _ = tx.Rollback() }()
-	count, rowHash := newCounter(o), sha256.New()
-	revision, err := count.countKineRows(ctx, tx, rowHash, func(done, total int64) {
-		o.Progress.report(info.Size()/max(total, 1)*done, info.Size())
-	})
-	if err != nil {
-		return Evidence{}, wrapKineError(err)
-	}
-	return count.finishScan(rowHash.Sum(nil), revision)
+const kineCompactedQuery = `SELECT coalesce(max(prev_revision), 0) FROM kine WHERE name = 'compact_rev_key'`
+
+// errInvalidKineRow replaces conversion errors, which quote the contents of a damaged row.
+var errInvalidKineRow = errors.New("a row has an invalid revision or deletion flag")
+
+// kineRow is one revision of a key. Its slices are valid until the next row is read.
+type kineRow struct {
+	revision             int64
+	deleted              bool
+	key, value, oldValue sql.RawBytes
 }
 
-func wrapKineError(err error) error {
-	return fmt.Errorf("reading the k3s database: %w; if this is a copy, copy it again while k3s is stopped and "+
-		"include the -wal file if there is one", err)
-}
-
-// countKineRows counts the rows from newest to oldest and returns the latest revision. A row's
-// old_value counts as a retained revision only if the previous row no longer exists and the row is
-// not older than the last compaction, because kine still serves that value to watchers.
-func (c *counter) countKineRows(ctx context.Context, tx *sql.Tx, content hash.Hash, progress Progress) (revision int64, err error) {
-	var health string
-	if err := tx.QueryRowContext(ctx, `PRAGMA quick_check(1)`).Scan(&health); err != nil {
-		return 0, err
-	} else if health != "ok" {
-		return 0, fmt.Errorf("integrity check failed: %s", health)
+// countKineRows counts kine's table and returns a Source with the latest revision and a hash of the
+// rows. tx must provide a consistent view.
+func (c *counter) countKineRows(ctx context.Context, tx *sql.Tx, progress Progress) (Source, error) {
+	var compactedText string
+	if err := tx.QueryRowContext(ctx, kineCompactedQuery).Scan(&compactedText); err != nil {
+		return Source{}, err
 	}
-	rows, err := tx.QueryContext(ctx, `
-		SELECT id, name, deleted, value, CASE
-			WHEN id >= (SELECT coalesce(max(prev_revision), 0) FROM kine WHERE name = 'compact_rev_key')
-				AND NOT EXISTS (SELECT 1 FROM kine AS replaced WHERE replaced.id = kine.prev_revision)
-			THEN old_value END
-		FROM kine ORDER BY id DESC`)
+	compacted, err := strconv.ParseInt(compactedText, 10, 64)
 	if err != nil {
-		return 0, err
+		return Source{}, errInvalidKineRow
+	}
+	rows, err := tx.QueryContext(ctx, kineRowsQuery)
+	if err != nil {
+		return Source{}, err
 	}
 	defer func() { _ = rows.Close() }()
-	seed, seen := maphash.MakeSeed(), map[uint64]struct{}{}
+	c.markInspected(LocationPreviousValues)
+	var latest, bytesRead int64
+	content, seed, seen := sha256.New(), maphash.MakeSeed(), map[uint64]struct{}{}
 	for rows.Next() {
-		var id int64
-		var key, value, replaced sql.RawBytes
-		var deleted bool
-		if err := rows.Scan(&id, &key, &deleted, &value, &replaced); err != nil {
-			return 0, err
+		var row kineRow
+		if err := rows.Scan(&row.revision, &row.key, &row.deleted, &row.value, &row.oldValue); err != nil {
+			return Source{}, cmp.Or(ctx.Err(), errInvalidKineRow)
 		}
-		if revision == 0 {
-			revision = id
-		}
-		progress(revision-id, revision)
-		writeLengthPrefixed(content, binary.BigEndian.AppendUint64(nil, uint64(id)), key, value, replaced)
-		h := maphash.Bytes(seed, key)
-		_, newer := seen[h]
-		seen[h] = struct{}{}
-		if value != nil {
-			c.add(key, value, !newer && !deleted)
-		}
-		if replaced != nil {
-			c.add(key, replaced, false)
-		}
+		keyHash := maphash.Bytes(seed, row.key)
+		_, superseded := seen[keyHash]
+		seen[keyHash] = struct{}{}
+		c.addKineRow(row, !superseded && !row.deleted, compacted)
+		row.writeHash(content)
+		latest = max(latest, row.revision)
+		bytesRead += int64(len(row.value) + len(row.oldValue))
+		progress.report(bytesRead, 0)
 	}
-	return revision, rows.Err()
+	return Source{SHA256: hex.EncodeToString(content.Sum(nil)), Revision: latest}, rows.Err()
 }
 
-func writeLengthPrefixed(h hash.Hash, parts ...[]byte) {
-	for _, p := range parts {
-		_, _ = h.Write(binary.BigEndian.AppendUint64(nil, uint64(len(p))))
-		_, _ = h.Write(p)
+// addKineRow counts both values of a row. kine serves old_value to watchers from the compacted
+// revision onward. In older rows, it is residue.
+func (c *counter) addKineRow(row kineRow, live bool, compacted int64) {
+	if (live || len(row.value) > 0) && !row.isHealthRecord() {
+		c.add(row.key, row.value, live)
+	}
+	if len(row.oldValue) == 0 {
+		return
+	}
+	if row.revision >= compacted {
+		c.add(row.key, row.oldValue, false)
+	} else {
+		c.addResidual(LocationPreviousValues, row.key, row.oldValue)
+	}
+}
+
+// isHealthRecord reports whether this is the row that older kine versions create among the API
+// server's objects.
+func (r kineRow) isHealthRecord() bool {
+	return string(r.key) == "/registry/health" && string(r.value) == `{"health":"true"}`
+}
+
+func (r kineRow) writeHash(h hash.Hash) {
+	_, _ = h.Write(binary.BigEndian.AppendUint64(nil, uint64(r.revision)))
+	for _, part := range [][]byte{r.key, r.value, r.oldValue} {
+		_, _ = h.Write(binary.BigEndian.AppendUint64(nil, uint64(len(part))))
+		_, _ = h.Write(part)
 	}
 }

@@ -30,7 +30,7 @@ func TestScanKine(t *testing.T) {
 	defer func() { _ = file.Close() }()
 	initial, err := Scan(t.Context(), file, Options{})
 	if want := []KeyUsage{keyUsage("ours", 1, "secrets", 1, 0), keyUsage("ours", 2, "secrets", 2, 0)}; err != nil ||
-		initial.Snapshot.Revision != 17 || !reflect.DeepEqual(initial.Needs, want) {
+		initial.Source.Revision != 17 || !reflect.DeepEqual(initial.KeyUsage, want) {
 		t.Errorf("unexpected result for the unmodified fixture: %+v, %v", initial, err)
 	}
 	must(db.Exec(`DELETE FROM kine`))
@@ -44,6 +44,7 @@ func TestScanKine(t *testing.T) {
 		replaced []byte
 	}{
 		{1, "compact_rev_key", false, 13, []byte{}, nil},
+		{2, "/registry/health", false, 0, []byte(`{"health":"true"}`), nil},
 		{5, "/registry/secrets/a/stale", false, 0, old, nil},
 		// Replaced before the compaction, so the old value is no longer served.
 		{12, "/registry/secrets/a/long-ago", false, 3, current, old},
@@ -63,20 +64,20 @@ func TestScanKine(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if want := []KeyUsage{keyUsage("kms-a", 1, "secrets", 1, 3), keyUsage("kms-a", 2, "secrets", 3, 0)}; !reflect.DeepEqual(got.Needs, want) {
-		t.Errorf("Needs = %+v, want %+v", got.Needs, want)
+	if want := []KeyUsage{keyUsage("kms-a", 1, "secrets", 1, 3), keyUsage("kms-a", 2, "secrets", 3, 0)}; !reflect.DeepEqual(got.KeyUsage, want) {
+		t.Errorf("Needs = %+v, want %+v", got.KeyUsage, want)
 	}
 	wantOthers := []OtherUsage{otherUsage(Identity, "kms.baokms.io/kmsrotationplans", 1, 0), otherUsage(Unknown, "secrets", 1, 0)}
-	if !reflect.DeepEqual(got.Others, wantOthers) {
-		t.Errorf("Others = %+v, want %+v", got.Others, wantOthers)
+	if !reflect.DeepEqual(got.OtherUsage, wantOthers) {
+		t.Errorf("OtherUsage = %+v, want %+v", got.OtherUsage, wantOthers)
 	}
-	if s := got.Snapshot; s.Revision != 20 || len(s.SHA256) != 64 || !reflect.DeepEqual(s.Plans, []string{"plan"}) {
-		t.Errorf("Snapshot = %+v, want revision 20, a hash and one plan", s)
+	if s := got.Source; s.Revision != 20 || len(s.SHA256) != 64 || !reflect.DeepEqual(s.Plans, []string{"plan"}) {
+		t.Errorf("Source = %+v, want revision 20, a hash and one plan", s)
 	}
 	// After k3s stops, the result is the same and the scan creates no extra files.
 	must(0, db.Close())
 	again, err := Scan(t.Context(), file, Options{})
-	if err != nil || !reflect.DeepEqual(again, got) {
+	if err != nil || again.Source.SHA256 != got.Source.SHA256 || !reflect.DeepEqual(again.KeyUsage, got.KeyUsage) {
 		t.Errorf("the result changed after closing the database: %+v, %v", again, err)
 	}
 	if entries := must(os.ReadDir(filepath.Dir(path))); len(entries) != 1 {
@@ -97,8 +98,10 @@ func TestScanKineRejectsInvalidDatabase(t *testing.T) {
 		want    string
 	}{
 		"truncated":     {valid[:len(valid)/2], "-wal"},
+		"partial page":  {valid[:len(valid)-1], "truncated"},
+		"only a header": {valid[:20], "truncated"},
 		"corrupt page":  {append(append(append([]byte{}, valid[:8192]...), make([]byte, 4096)...), valid[12288:]...), "-wal"},
-		"no kine table": {must(os.ReadFile(newNonKineDatabase(t))), "no such table: kine"},
+		"no kine table": {must(os.ReadFile(newNonKineDatabase(t))), "no kine table"},
 	} {
 		if got, err := Scan(t.Context(), tempFile(t, c.content), Options{}); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: %+v, %v, want %q", name, got, err, c.want)

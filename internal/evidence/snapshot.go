@@ -2,6 +2,7 @@ package evidence
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
@@ -21,16 +22,16 @@ const (
 )
 
 var (
-	errCompressed  = errors.New("the file is compressed; decompress it first")
-	errFileInUse   = errors.New("the file is in use by a running etcd; take a snapshot with 'etcdctl snapshot save', or pass the etcd URL")
-	errMissingHash = errors.New("the file has no trailing hash, so it is truncated or was copied from a running etcd; " +
-		"copy it again, or take a new snapshot with 'etcdctl snapshot save'")
+	errFileInUse = errors.New("the database is in use by a running etcd; stop this member, take a snapshot with " +
+		"'etcdctl snapshot save', or pass the etcd URL")
+	errTruncated    = errors.New("the file is truncated; copy it again, or take a new snapshot with 'etcdctl snapshot save'")
 	errHashMismatch = errors.New("the snapshot is corrupt: its hash does not match; copy it again, or take a new snapshot")
 	errNoKeyBucket  = errors.New("not an etcd snapshot: the key bucket is missing; use a file written by 'etcdctl snapshot save'")
 	errReadFault    = errors.New("the snapshot cannot be read")
 )
 
-// Progress is called periodically with the number of bytes read and the total size. It may be nil.
+// Progress is called periodically with the number of bytes read and the total size, which is 0 if
+// it is unknown. It may be nil.
 type Progress func(read, size int64)
 
 func (p Progress) report(read, size int64) {
@@ -47,54 +48,66 @@ type Options struct {
 	// Prefix limits the scan to one API server's --etcd-prefix. Empty matches every prefix that has
 	// a single path segment.
 	Prefix string
+	// OnEnvelope, if set, is called sequentially for each value counted in Evidence.KeyUsage.
+	OnEnvelope func(Envelope)
 }
 
-// Scan reads a snapshot written by `etcdctl snapshot save`, or a k3s SQLite database. It returns an
-// error if the file is truncated or corrupt. ctx is used only for cancellation.
-func Scan(ctx context.Context, file *os.File, o Options) (Evidence, error) {
-	header := make([]byte, len(sqliteMagic))
-	if _, _ = file.ReadAt(header, 0); string(header) == sqliteMagic {
-		return scanKine(ctx, file, o)
+// countDatabase counts the values in a snapshot, or in a member's database file, which has no hash.
+func (c *counter) countDatabase(ctx context.Context, file *os.File, progress Progress) (Source, error) {
+	if err := unix.Flock(int(file.Fd()), unix.LOCK_SH|unix.LOCK_NB); errors.Is(err, unix.EWOULDBLOCK) {
+		return Source{}, errFileInUse
 	}
-	for _, signature := range []string{"\x1f\x8b", "PK\x03\x04", "\x28\xb5\x2f\xfd"} { // gzip, zip, zstd
-		if bytes.HasPrefix(header, []byte(signature)) {
-			return Evidence{}, errCompressed
+	source := Source{Kind: SourceEtcdSnapshot}
+	err := readMapped(file, func(mapped []byte) error {
+		content, storedHash, err := splitSnapshot(mapped)
+		if err != nil {
+			return err
 		}
+		if len(storedHash) == 0 {
+			source.Kind = SourceEtcdDatabase
+			source.Incomplete = "a member's database file has no checksum and can lack the cluster's latest writes"
+		}
+		// Hash concurrently. The result is always received before the file is unmapped.
+		hashResult := make(chan error, 1)
+		go func() {
+			hashResult <- recoverFaults(func() (err error) { source.SHA256, err = checkHash(ctx, content, storedHash, progress); return err })
+		}()
+		err = recoverFaults(func() (err error) { source.Revision, err = c.countPages(ctx, content); return err })
+		// A hash mismatch takes precedence, because it explains any parse error.
+		return cmp.Or(<-hashResult, err)
+	})
+	return source, err
+}
+
+// splitSnapshot returns the database in file and the hash that follows it, if there is one.
+func splitSnapshot(file []byte) (content, hash []byte, err error) {
+	p, _, err := newBoltReader(file)
+	if err != nil {
+		return nil, nil, err
 	}
+	size := len(file) - len(file)%blockSize
+	content, hash = file[:size], file[size:]
+	if len(hash) != 0 && len(hash) != hashSize || uint64(size)/p.pageSize < p.pageCount {
+		return nil, nil, errTruncated
+	}
+	return content, hash, nil
+}
+
+// readMapped calls f with the contents of file, which are valid only during the call.
+func readMapped(file *os.File, f func(content []byte) error) error {
 	info, err := file.Stat()
 	if err != nil {
-		return Evidence{}, fmt.Errorf("opening the snapshot: %w", err)
+		return err
 	}
-	if err := unix.Flock(int(file.Fd()), unix.LOCK_SH|unix.LOCK_NB); errors.Is(err, unix.EWOULDBLOCK) {
-		return Evidence{}, errFileInUse
+	if info.Size() == 0 {
+		return errEmpty
 	}
-	size := info.Size() - hashSize
-	if info.Size()%blockSize != hashSize || size == 0 {
-		return Evidence{}, errMissingHash
-	}
-	mapped, err := unix.Mmap(int(file.Fd()), 0, int(info.Size()), unix.PROT_READ, unix.MAP_SHARED)
+	content, err := unix.Mmap(int(file.Fd()), 0, int(info.Size()), unix.PROT_READ, unix.MAP_SHARED)
 	if err != nil {
-		return Evidence{}, fmt.Errorf("reading the snapshot: %w", err)
+		return fmt.Errorf("mapping the file: %w", err)
 	}
-	defer func() { _ = unix.Munmap(mapped) }()
-	content, hash := mapped[:size], mapped[size:]
-	// Reject other file types before spending time on the hash.
-	if err := recoverFaults(func() error { _, _, err := newBoltReader(content); return err }); err != nil {
-		return Evidence{}, err
-	}
-	// Hash concurrently. Scan always waits for this goroutine before it unmaps the file.
-	hashResult := make(chan error, 1)
-	go func() { hashResult <- recoverFaults(func() error { return checkHash(ctx, content, hash, o.Progress) }) }()
-	count, revision := newCounter(o), int64(0)
-	err = recoverFaults(func() error { revision, err = count.countRevisions(ctx, content); return err })
-	// A hash mismatch takes precedence, because it explains any parse error.
-	if hashErr := <-hashResult; hashErr != nil {
-		err = hashErr
-	}
-	if err != nil {
-		return Evidence{}, err
-	}
-	return count.finishScan(hash, revision)
+	defer func() { _ = unix.Munmap(content) }()
+	return recoverFaults(func() error { return f(content) })
 }
 
 // recoverFaults calls f, which reads a memory-mapped file, and converts a panic into an error. A
@@ -109,30 +122,33 @@ func recoverFaults(f func() error) (err error) {
 	return f()
 }
 
-// checkHash hashes content sequentially and compares the result with expected.
-func checkHash(ctx context.Context, content, expected []byte, progress Progress) error {
+// checkHash returns the hash of content in hexadecimal. It must equal expected, unless that is empty.
+func checkHash(ctx context.Context, content, expected []byte, progress Progress) (string, error) {
 	hash := sha256.New()
 	for start, end := 0, 0; start < len(content); start = end {
 		if err := ctx.Err(); err != nil {
-			return err
+			return "", err
 		}
 		end = min(start+16<<20, len(content))
 		_, _ = hash.Write(content[start:end])
 		progress.report(int64(end), int64(len(content)))
 	}
-	if !bytes.Equal(hash.Sum(nil), expected) {
-		return errHashMismatch
+	sum := hash.Sum(nil)
+	if len(expected) > 0 && !bytes.Equal(sum, expected) {
+		return "", errHashMismatch
 	}
-	return nil
+	return fmt.Sprintf("%x", sum), nil
 }
 
-// countRevisions counts all revisions and returns the latest. It iterates from newest to oldest, so
-// the first revision seen for a key is its current state.
-func (c *counter) countRevisions(ctx context.Context, content []byte) (revision int64, err error) {
+// countPages counts the revisions and the residue in a database, and returns the latest revision.
+func (c *counter) countPages(ctx context.Context, content []byte) (revision int64, err error) {
 	p, root, err := newBoltReader(content)
 	if err != nil {
 		return 0, err
 	}
+	pages := newPageScanner(c, LocationFreePages, p)
+	defer pages.flushFragments()
+	p.onPage = pages.markUsed
 	compacted, err := p.readCompactedRevision(root)
 	if err != nil {
 		return 0, err
@@ -144,12 +160,39 @@ func (c *counter) countRevisions(ctx context.Context, content []byte) (revision 
 	if bucketRoot == nil {
 		return 0, errNoKeyBucket
 	}
+	if revision, err = c.countRevisions(ctx, p, bucketRoot, compacted); err != nil {
+		return 0, err
+	}
+	if err := pages.scanUnusedPages(ctx); err != nil {
+		return 0, err
+	}
+	return revision, pages.dropCopies(bucketRoot)
+}
+
+// A revision key consists of the main revision, an underscore, the sub-revision and, for a deletion,
+// tombstoneMark.
+const (
+	mainRevisionSize = 8
+	revisionKeySize  = 17
+	tombstoneMark    = 't'
+)
+
+func isRevisionKey(key []byte) bool {
+	return (len(key) == revisionKeySize || isTombstone(key)) && key[mainRevisionSize] == '_'
+}
+
+func isTombstone(key []byte) bool {
+	return len(key) == revisionKeySize+1 && key[revisionKeySize] == tombstoneMark
+}
+
+// countRevisions counts all revisions and returns the latest. It iterates from newest to oldest, so
+// the first revision seen for a key is its current state.
+func (c *counter) countRevisions(ctx context.Context, p boltReader, bucketRoot []byte, compacted int64) (revision int64, err error) {
 	revision = max(compacted, 1) // an empty etcd is at revision 1
 	seed, seen := maphash.MakeSeed(), map[uint64]struct{}{}
 	err = p.walkReverse(bucketRoot, func(_ uint32, revisionKey, message []byte) error {
-		isTombstone := len(revisionKey) == 18 && revisionKey[17] == 't'
-		if len(revisionKey) != 17 && !isTombstone || revisionKey[8] != '_' {
-			return fmt.Errorf("unsupported revision format %x; use a newer release", revisionKey)
+		if !isRevisionKey(revisionKey) {
+			return errors.New("unsupported revision format; the file is corrupt or requires a newer release")
 		}
 		current := int64(binary.BigEndian.Uint64(revisionKey))
 		revision = max(revision, current)
@@ -165,7 +208,7 @@ func (c *counter) countRevisions(ctx context.Context, content []byte) (revision 
 		if current > compacted { // otherwise the key has no older revisions to track
 			seen[h] = struct{}{}
 		}
-		if !isTombstone {
+		if !isTombstone(revisionKey) {
 			c.add(key, value, !newer)
 		}
 		return ctx.Err()
@@ -193,4 +236,5 @@ func (p boltReader) readCompactedRevision(root uint64) (revision int64, err erro
 const (
 	fieldKey   = 1
 	fieldValue = 5
+	fieldLease = 6
 )

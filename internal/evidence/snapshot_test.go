@@ -56,10 +56,14 @@ func TestScan(t *testing.T) {
 	hash := sha256.Sum256(content[:len(content)-hashSize])
 	want := Evidence{
 		APIVersion: APIVersion, Kind: Kind,
-		Snapshot: Snapshot{SHA256: fmt.Sprintf("%x", hash), Revision: 26, Plans: []string{"plan-a", "plan-b"}},
-		Needs: []KeyUsage{keyUsage("kms-a", 1, "secrets", 1, 2), keyUsage("kms-a", 2, "example.org/things", 1, 0),
+		Source: Source{Kind: SourceEtcdSnapshot, SHA256: fmt.Sprintf("%x", hash), Revision: 26, Plans: []string{"plan-a", "plan-b"},
+			NotInspected: got.Source.NotInspected},
+		Scope:         Scope{ObservedPrefixes: []string{"/bootstrap", "/registry"}},
+		OutsidePrefix: OutsidePrefix{NonKubernetes: 4},
+		Residue:       Residue{Locations: []ResidueLocation{{Name: LocationFreePages}}, Values: []ResidualValues{}},
+		KeyUsage: []KeyUsage{keyUsage("kms-a", 1, "secrets", 1, 2), keyUsage("kms-a", 2, "example.org/things", 1, 0),
 			keyUsage("kms-a", 2, "secrets", 2, 0)},
-		Others: []OtherUsage{
+		OtherUsage: []OtherUsage{
 			otherUsage("aescbc", "secrets", 1, 0), otherUsage(Identity, "kms.baokms.io/kmsrotationplans", 2, 1),
 			otherUsage(Identity, "secrets", 1, 0), otherUsage(Identity, "services/specs", 1, 0),
 			otherUsage(OtherKMS, "secrets", 1, 0), otherUsage(Transit, "secrets", 2, 0), otherUsage(Unknown, "secrets", 3, 0),
@@ -68,8 +72,8 @@ func TestScan(t *testing.T) {
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("Scan() =\n%+v, want\n%+v", got, want)
 	}
-	if s := got.Scan(); s.Unknown != 5 || !slices.Equal(s.Plans, want.Snapshot.Plans) ||
-		len(s.Needs) != 3 || s.Needs[2] != want.Needs[2].ScanNeed {
+	if s := got.Scan(); s.Unknown != 5 || !slices.Equal(s.Plans, want.Source.Plans) ||
+		len(s.Unprotected) != 3 || len(s.Needs) != 3 || s.Needs[2] != want.KeyUsage[2].ScanNeed {
 		t.Errorf("unexpected API representation: %+v", s)
 	}
 }
@@ -84,9 +88,13 @@ func TestScanWithPrefix(t *testing.T) {
 	})))
 	for _, prefix := range []string{"/clusters/a", "clusters/a/"} {
 		got, err := Scan(t.Context(), file, Options{Prefix: prefix})
-		if err != nil || !reflect.DeepEqual(got.Needs, []KeyUsage{keyUsage("kms-a", 2, "secrets", 1, 0)}) ||
-			len(got.Others) != 1 || !slices.Equal(got.Snapshot.Plans, []string{"plan"}) {
+		if err != nil || !reflect.DeepEqual(got.KeyUsage, []KeyUsage{keyUsage("kms-a", 2, "secrets", 1, 0)}) ||
+			len(got.OtherUsage) != 1 || !slices.Equal(got.Source.Plans, []string{"plan"}) {
 			t.Errorf("prefix %s: unexpected result %+v, %v", prefix, got, err)
+		}
+		s := got.Scan()
+		if s.Prefix != "/clusters/a" || len(s.OutsidePrefix) != 1 || s.OutsidePrefix[0].TransitVersion != 1 || s.Unknown != 0 {
+			t.Errorf("prefix %s: the scan does not record its scope: %+v", prefix, s)
 		}
 	}
 	if _, err := Scan(t.Context(), file, Options{Prefix: "/registry"}); err == nil || !strings.Contains(err.Error(), "/registry/") {
@@ -101,7 +109,7 @@ func TestScanReadsOpenFileAfterRename(t *testing.T) {
 	if err := os.Rename(second.Name(), first.Name()); err != nil {
 		t.Fatal(err)
 	}
-	if got, err := Scan(t.Context(), first, Options{}); err != nil || len(got.Needs) != 1 || got.Needs[0].TransitVersion != 1 {
+	if got, err := Scan(t.Context(), first, Options{}); err != nil || len(got.KeyUsage) != 1 || got.KeyUsage[0].TransitVersion != 1 {
 		t.Errorf("Scan() = %+v, %v; want version 1 from the original file", got, err)
 	}
 }
@@ -127,18 +135,20 @@ func TestScanRejectsInvalidFiles(t *testing.T) {
 		file *os.File
 		want error
 	}{
-		"empty":                   {t.Context(), tempFile(t, nil), errMissingHash},
-		"truncated":               {t.Context(), tempFile(t, valid[:len(valid)-100]), errMissingHash},
-		"truncated by a block":    {t.Context(), tempFile(t, valid[:len(valid)-blockSize]), errHashMismatch},
+		"empty":                   {t.Context(), tempFile(t, nil), errEmpty},
+		"truncated":               {t.Context(), tempFile(t, valid[:len(valid)-100]), errTruncated},
+		"truncated by a block":    {t.Context(), tempFile(t, valid[:len(valid)-blockSize]), errTruncated},
 		"flipped bit":             {t.Context(), tempFile(t, append(flipBit(len(db)/2), valid[len(db):]...)), errHashMismatch},
-		"compressed":              {t.Context(), tempFile(t, must(os.ReadFile("testdata/kine-0.17.8.db.gz"))), errCompressed},
+		"truncated by a page":     {t.Context(), tempFile(t, db[:len(db)-pageSize]), errTruncated},
+		"no keys":                 {t.Context(), tempFile(t, appendHash(buildDB(nil))), errNoObjects},
+		"another application":     {t.Context(), tempFile(t, appendHash(buildDB([]change{{"/service/db/config", []byte("{}")}}))), errNoObjects},
 		"not a database":          {t.Context(), tempFile(t, appendHash(make([]byte, 8192))), errInvalidHeader},
 		"not an etcd database":    {t.Context(), tempFile(t, appendHash(noKeys)), errNoKeyBucket},
 		"locked by etcd":          {t.Context(), inUse, errFileInUse},
 		"corrupt with valid hash": {t.Context(), tempFile(t, appendHash(flipBit(int(root*p.pageSize)+8))), errCorruptPage},
 		"canceled":                {canceledCtx, tempFile(t, valid), context.Canceled},
 	} {
-		if got, err := Scan(c.ctx, c.file, Options{}); !errors.Is(err, c.want) || len(got.Needs) > 0 {
+		if got, err := Scan(c.ctx, c.file, Options{}); !errors.Is(err, c.want) || len(got.KeyUsage) > 0 {
 			t.Errorf("%s: %v, want %q", name, err, c.want)
 		}
 	}
@@ -198,15 +208,15 @@ func TestCountsMatchModel(t *testing.T) {
 			want[name+" "+resource] = a
 		}
 		count := newCounter(Options{})
-		revision, err := count.countRevisions(t.Context(), buildCompactedDB(changes, compaction))
+		revision, err := count.countPages(t.Context(), buildCompactedDB(changes, compaction))
 		if err != nil || revision != int64(len(changes)+1) {
 			r.Fatalf("revision %d: %v", revision, err)
 		}
 		got, e := map[string]counts{}, count.buildEvidence()
-		for _, n := range e.Needs {
+		for _, n := range e.KeyUsage {
 			got[strconv.Itoa(int(n.TransitVersion))+" "+n.Resource] = counts{n.Live, n.Retained}
 		}
-		for _, o := range e.Others {
+		for _, o := range e.OtherUsage {
 			got[o.Encryption+" "+o.Resource] = counts{o.Live, o.Retained}
 		}
 		if !maps.Equal(got, want) {
@@ -222,11 +232,14 @@ func FuzzPages(f *testing.F) {
 		changes = append(changes, change{fmt.Sprintf("/registry/secrets/a/%d", i), encryptedValue("kms-a", 1+i%3, i*20)})
 	}
 	db := buildDB(changes)
-	const metaSize = 2 * pageSize
-	f.Add(db[metaSize:])
+	const metaPages = 2 * pageSize
+	f.Add(db[metaPages:])
+	f.Add(slices.Concat(db[metaPages:], db[metaPages:])) // the second copy is unreachable
 	f.Fuzz(func(t *testing.T, pages []byte) {
 		count := newCounter(Options{})
-		_, _ = count.countRevisions(t.Context(), slices.Concat(db[:metaSize], pages))
+		_, _ = count.countPages(t.Context(), slices.Concat(db[:metaPages], pages))
+		p, _, _ := newBoltReader(slices.Concat(db[:metaPages], pages))
+		_ = newPageScanner(count, LocationOtherFiles, p).scanUnusedPages(t.Context())
 		for _, g := range count.groups {
 			if g.live+g.retained < 1 || g.encryption == "" && g.version < 1 {
 				t.Errorf("invalid group: %+v", g)
@@ -245,8 +258,8 @@ func FuzzValue(f *testing.F) {
 		count := newCounter(Options{})
 		count.add([]byte("/registry/secrets/a/b"), value, true)
 		e := count.buildEvidence()
-		if len(e.Needs)+len(e.Others) != 1 ||
-			len(e.Needs) == 1 && (e.Needs[0].TransitVersion < 1 || !strings.HasPrefix(string(value), encryptedPrefix+"kms:v2:")) {
+		if len(e.KeyUsage)+len(e.OtherUsage) != 1 ||
+			len(e.KeyUsage) == 1 && (e.KeyUsage[0].TransitVersion < 1 || !strings.HasPrefix(string(value), encryptedPrefix+"kms:v2:")) {
 			t.Errorf("unexpected classification: %+v", e)
 		}
 		_, _, _ = readFieldPair(value, fieldKey, fieldValue)

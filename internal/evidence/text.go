@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/baokms/baokms/api/v1alpha1"
 	"github.com/baokms/baokms/internal/text"
 )
 
@@ -18,7 +19,7 @@ type versionRange struct {
 // versionRanges returns one range per provider, sorted by name.
 func (e Evidence) versionRanges() []versionRange {
 	var all []versionRange
-	for _, n := range e.Needs { // sorted by provider and version
+	for _, n := range e.KeyUsage { // sorted by provider and version
 		if len(all) == 0 || all[len(all)-1].name != n.ProviderName {
 			all = append(all, versionRange{name: n.ProviderName, oldest: n.TransitVersion})
 		}
@@ -33,25 +34,32 @@ func (e Evidence) usesNewestVersion(n KeyUsage) bool {
 		func(p versionRange) bool { return p.name == n.ProviderName && p.newest == n.TransitVersion })
 }
 
-// isRelevant reports whether o belongs in the text output. Unencrypted objects are shown only for
-// Secrets and for resources that bao-kms-provider encrypts.
+// isRelevant reports whether o is worth listing. Plaintext is expected for uncovered resources.
 func (e Evidence) isRelevant(o OtherUsage) bool {
-	return o.Encryption != Identity || o.Resource == "secrets" ||
-		slices.ContainsFunc(e.Needs, func(n KeyUsage) bool { return n.Resource == o.Resource })
+	return o.Encryption != Identity || e.isCovered(o.Resource)
+}
+
+// isOutdated reports whether a rewrite would change the key of n.
+func (e Evidence) isOutdated(n KeyUsage) bool {
+	return !e.usesNewestVersion(n) || e.usesFormerProvider(n)
 }
 
 // resourcesToRewrite returns the resources with live objects that do not use the newest version.
 func (e Evidence) resourcesToRewrite() []string {
 	var names []string
-	for _, n := range e.Needs {
-		if n.Live > 0 && !e.usesNewestVersion(n) {
+	for _, n := range e.KeyUsage {
+		if n.Live > 0 && e.isOutdated(n) {
 			names = append(names, n.Resource)
 		}
 	}
-	for _, o := range e.Others {
-		if o.Live > 0 && len(e.Needs) > 0 && e.isRelevant(o) {
+	for _, o := range e.OtherUsage {
+		if o.Live > 0 && (len(e.KeyUsage) > 0 || e.config != nil) && o.Encryption != Unknown && e.isRelevant(o) {
 			names = append(names, o.Resource)
 		}
+	}
+	if e.config != nil {
+		// Unless a KMS provider is first, a rewrite could even decrypt the objects.
+		names = slices.DeleteFunc(names, func(name string) bool { return e.config.findRule(name).writer == "" })
 	}
 	slices.Sort(names)
 	return slices.Compact(names)
@@ -84,40 +92,47 @@ func (t *table) write(page *text.Page, heading ...string) {
 // that do not use the newest version.
 func (e Evidence) Text() string {
 	page := text.NewPage(text.Style{})
-	page.Fields(text.Field{Name: "revision", Value: strconv.FormatInt(e.Snapshot.Revision, 10)},
-		text.Field{Name: "sha256", Value: e.Snapshot.SHA256})
-	page.Blank()
+	e.writeSource(page)
+	const hashPrefixLen = 8 // long enough to distinguish keys
 	var all table
-	for _, n := range e.Needs {
+	for _, n := range e.KeyUsage {
 		names := n.Objects
-		if e.usesNewestVersion(n) || e.KeyCheck != nil {
+		if !e.isOutdated(n) || e.KeyCheck != nil {
 			names = nil
 		}
-		const hashPrefixLen = 8 // long enough to distinguish keys
 		all.add(n.Live, n.Retained, names, n.ProviderName, strconv.Itoa(int(n.TransitVersion)), n.KeyIDHash[:hashPrefixLen], n.Resource)
 	}
-	for _, o := range e.Others {
+	for _, o := range e.OtherUsage {
 		if e.isRelevant(o) {
 			all.add(o.Live, o.Retained, o.Objects, "("+o.Encryption+")", "", "", o.Resource)
 		}
 	}
+	for _, k := range e.OutsidePrefix.Keys {
+		all.add(k.Live, k.Retained, nil, k.ProviderName, strconv.Itoa(int(k.TransitVersion)), k.KeyIDHash[:hashPrefixLen], "(outside the prefix)")
+	}
 	all.write(page, "PROVIDER", "VERSION", "KEY", "RESOURCE")
+	e.writeResidue(page)
 	if e.KeyCheck != nil {
-		e.KeyCheck.write(page)
-		if slices.ContainsFunc(e.Others, func(o OtherUsage) bool { return o.Encryption != Identity && !o.HasUnknownKey() }) {
-			page.Paragraph("", 0, "Objects encrypted by other providers require their own keys, which were not checked.")
-		}
+		e.writeKeyCheck(page)
 	} else {
 		e.writeSummary(page)
 	}
+	page.Blank()
+	e.writeVerdict(page)
 	return page.String()
 }
 
 // writeSummary states which versions can be retired and what to do next.
 func (e Evidence) writeSummary(page *text.Page) {
 	printf := func(format string, values ...any) { page.Paragraph("", 0, fmt.Sprintf(format, values...)) }
-	conclusive := true
-	for _, o := range e.Others {
+	conclusive := e.Source.Incomplete == "" && e.OutsidePrefix.UnknownKey == 0
+	if e.Source.Incomplete != "" {
+		printf("This scan cannot justify a retirement, because the source may be incomplete.")
+	}
+	if e.OutsidePrefix.UnknownKey > 0 {
+		printf("%d encrypted value(s) outside the prefix may require any key version.", e.OutsidePrefix.UnknownKey)
+	}
+	for _, o := range e.OtherUsage {
 		conclusive = conclusive && !o.HasUnknownKey()
 		switch o.Encryption {
 		case Unknown:
@@ -143,55 +158,24 @@ func (e Evidence) writeSummary(page *text.Page) {
 		switch {
 		case p.oldest == 1:
 			printf("Provider %s: key version 1 is still in use, so no version can be retired.", p.name)
+		case slices.ContainsFunc(e.OutsidePrefix.Keys, func(k v1alpha1.ScanKey) bool { return k.TransitVersion < p.oldest }):
+			printf("Provider %s: the oldest key version under the prefix is %d, but values outside it use an older version, "+
+				"possibly of the same key.", p.name, p.oldest)
 		case conclusive:
-			printf("Provider %s: no data in this etcd uses a key version below %d, so it does not prevent retiring those versions%s.",
+			printf("Provider %s: no object or older revision uses a key version below %d, so this database does not prevent "+
+				"retiring those versions%s.",
 				p.name, p.oldest, caveat)
 		default:
 			printf("Provider %s: the oldest key version known to be in use is %d.", p.name, p.oldest)
 		}
 	}
-	if len(all) == 0 && conclusive {
-		printf("No data in this etcd requires a Transit key.")
+	if len(all) == 0 && len(e.OutsidePrefix.Keys) == 0 && conclusive {
+		printf("No object or older revision was encrypted by bao-kms-provider.")
 	}
 	if resources := e.resourcesToRewrite(); len(resources) > 0 {
 		printf("To re-encrypt the remaining objects with the newest version, run:")
 		page.Command(2, "bao-kms-manager rewrite "+strings.Join(resources, " "))
-	} else if slices.ContainsFunc(all, func(p versionRange) bool { return p.oldest < p.newest }) {
-		printf("All live objects use the newest version. Kubernetes compacts older revisions within ten minutes.")
-	}
-}
-
-// write renders the result of the key check.
-func (o *KeyCheck) write(page *text.Page) {
-	var lost table
-	remedies := []string{}
-	for _, l := range o.Lost {
-		version := ""
-		if l.TransitVersion > 0 {
-			version = strconv.Itoa(int(l.TransitVersion))
-		}
-		lost.add(l.Live, l.Retained, l.Objects, l.Reason, l.ProviderName, version, l.Resource)
-		if text := l.remedy(); !slices.Contains(remedies, text) {
-			remedies = append(remedies, text)
-		}
-	}
-	switch {
-	case len(o.Lost) == 0:
-		page.Paragraph("", 0, "The key can decrypt all objects that bao-kms-provider encrypted.")
-	case o.Decryptable:
-		page.Paragraph("", 0, "The key can decrypt the live objects, but not these older revisions:")
-	default:
-		page.Paragraph("", 0, "The key cannot decrypt these objects:")
-	}
-	if len(o.Lost) > 0 {
-		page.Blank()
-	}
-	lost.write(page, "REASON", "PROVIDER", "VERSION", "RESOURCE")
-	for _, text := range remedies {
-		page.Paragraph("", 0, text)
-	}
-	if o.VersionsOnly {
-		page.Paragraph("", 0, "Only version numbers were compared, so a re-created key would not be detected. To compare "+
-			"key IDs, pass the provider's configuration or report with another --transit-key.")
+	} else if slices.ContainsFunc(e.KeyUsage, func(n KeyUsage) bool { return n.Retained > 0 && !e.usesNewestVersion(n) }) {
+		printf("Older revisions still use an earlier version. They remain until the database is compacted.")
 	}
 }

@@ -3,6 +3,7 @@ package evidence
 import (
 	"testing"
 
+	"github.com/baokms/baokms/api/v1alpha1"
 	"github.com/baokms/baokms/internal/testutil/goldentest"
 )
 
@@ -12,18 +13,20 @@ func TestText(t *testing.T) {
 	old.Objects, current.Objects = []string{"default/stale"}, []string{"default/a"}
 	retained := keyUsage("kms-a", 2, "secrets", 0, 60)
 	for name, e := range map[string]Evidence{
-		"old-object":    {Needs: []KeyUsage{old, current}},
-		"old-revisions": {Needs: []KeyUsage{retained, current}},
-		"up-to-date":    {Needs: []KeyUsage{current}},
+		"old-object":    {KeyUsage: []KeyUsage{old, current}},
+		"old-revisions": {KeyUsage: []KeyUsage{retained, current}},
+		"up-to-date":    {KeyUsage: []KeyUsage{current}},
 		"two-providers-and-plaintext": {
-			Needs:  []KeyUsage{current, otherProvider},
-			Others: []OtherUsage{otherUsage(Identity, "example.org/things", 3, 0), otherUsage(Identity, "pods", 9, 9)},
+			KeyUsage:   []KeyUsage{current, otherProvider},
+			OtherUsage: []OtherUsage{otherUsage(Identity, "example.org/things", 3, 0), otherUsage(Identity, "pods", 9, 9)},
 		},
-		"previous-provider": {Needs: []KeyUsage{current}, Others: []OtherUsage{otherUsage("aescbc", "configmaps", 2, 0)}},
-		"unknown-keys": {Needs: []KeyUsage{current},
-			Others: []OtherUsage{otherUsage(Unknown, "secrets", 1, 1), otherUsage(Transit, "secrets", 3, 0)}},
-		"no-transit-key": {Others: []OtherUsage{otherUsage("aescbc", "secrets", 1, 0)}},
-		"empty":          {},
+		"previous-provider": {KeyUsage: []KeyUsage{current}, OtherUsage: []OtherUsage{otherUsage("aescbc", "configmaps", 2, 0)}},
+		"unknown-keys": {KeyUsage: []KeyUsage{current},
+			OtherUsage: []OtherUsage{otherUsage(Unknown, "secrets", 1, 1), otherUsage(Transit, "secrets", 3, 0)}},
+		"no-transit-key": {OtherUsage: []OtherUsage{otherUsage("aescbc", "secrets", 1, 0)}},
+		"incomplete":     {KeyUsage: []KeyUsage{current}, Source: Source{Incomplete: "the log is missing"}},
+		"outside-prefix": {KeyUsage: []KeyUsage{current}, OutsidePrefix: OutsidePrefix{Plaintext: 5,
+			Keys: []v1alpha1.ScanKey{{ProviderName: "kms-a", KeyIDHash: old.KeyIDHash, TransitVersion: 2, Live: 1}}}},
 	} {
 		goldentest.Check(t, "testdata/summary-"+name+".txt", e.Text())
 	}

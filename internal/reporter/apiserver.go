@@ -12,11 +12,15 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/baokms/baokms/api/v1alpha1"
+	"github.com/baokms/baokms/internal/apiservermetrics"
 )
 
 // metricsTimeout limits one scrape, and therefore how long a scrape can delay the provider's
 // report. A large API server needs several seconds to return all metrics.
 const metricsTimeout = 10 * time.Second
+
+// maxPlaintextResources is the CRD's limit for status.apiServer.plaintextResources.
+const maxPlaintextResources = 16
 
 // Reasons for the APIServerReadable condition.
 const (
@@ -31,6 +35,7 @@ const (
 type apiServerScraper struct {
 	host   string
 	client *http.Client
+	writes apiservermetrics.WriteTracker
 }
 
 func newAPIServerScraper(config *rest.Config) (*apiServerScraper, error) {
@@ -43,7 +48,7 @@ func newAPIServerScraper(config *rest.Config) (*apiServerScraper, error) {
 	}
 	// Following a redirect would send the token to the redirect target.
 	client.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
-	return &apiServerScraper{config.Host, client}, nil
+	return &apiServerScraper{host: config.Host, client: client}, nil
 }
 
 // scrape fetches and parses the metrics. Exactly one result is non-nil.
@@ -52,7 +57,8 @@ func (a *apiServerScraper) scrape(ctx context.Context) (*v1alpha1.APIServerRepor
 		return nil, &fetchFailure{reason, fmt.Sprintf(format, args...)}
 	}
 	// Kubernetes 1.37 and later return only the requested families.
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, a.host+"/metrics?"+url.Values{"name[]": metricFamilies}.Encode(), nil)
+	query := url.Values{"name[]": apiservermetrics.Families}
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, a.host+"/metrics?"+query.Encode(), nil)
 	if err != nil {
 		return fail(metricsUnreachable, "%s is not a valid address; correct --api-server-metrics", a.host)
 	}
@@ -76,9 +82,16 @@ func (a *apiServerScraper) scrape(ctx context.Context) (*v1alpha1.APIServerRepor
 		return fail(metricsUnexpected, "%s returned HTTP status %d for /metrics; check that it is the API server on this node",
 			a.host, resp.StatusCode)
 	}
-	metrics, err := parseMetrics(resp.Body)
+	metrics, err := apiservermetrics.Parse(resp.Body)
 	if err != nil {
 		return fail(metricsUnexpected, "%s did not return valid API server metrics: %v", a.host, err)
 	}
-	return metrics, nil
+	plaintext := a.writes.Update(metrics)
+	return &v1alpha1.APIServerReport{
+		IDHash:             metrics.IDHash,
+		ConfigurationHash:  metrics.ConfigurationHash,
+		KeyIDHashes:        metrics.KeyIDHashes,
+		WriteKeyIDHashes:   metrics.WriteKeyIDHashes,
+		PlaintextResources: plaintext[:min(len(plaintext), maxPlaintextResources)],
+	}, nil
 }

@@ -18,10 +18,21 @@ import (
 	"github.com/baokms/baokms/api/v1alpha1"
 )
 
+const (
+	metricKeyStatus    = "apiserver_envelope_encryption_key_id_hash_status_last_timestamp_seconds"
+	metricProcessStart = "process_start_time_seconds"
+)
+
+// Key ID hashes in the API server's encoding and in the report's encoding.
+var (
+	keyOne, hashOne = "sha256:" + strings.Repeat("11", 32), strings.Repeat("ERER", 10) + "ERE"
+	keyTwo, hashTwo = "sha256:" + strings.Repeat("22", 32), strings.Repeat("IiIi", 10) + "IiI"
+)
+
 // serveKeyMetrics simulates an API server that has just received key in a Status response.
 func serveKeyMetrics(key string) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
-		_, _ = fmt.Fprint(w, statusSample("baokms", key, float64(time.Now().UnixMicro())/1e6), metricProcessStart, " 7\n")
+		_, _ = fmt.Fprintf(w, "%s{key_id_hash=%q} %d\n%s 7\n", metricKeyStatus, key, time.Now().UnixMicro(), metricProcessStart)
 	}
 }
 
@@ -86,7 +97,7 @@ func TestScrapeFailureReasons(t *testing.T) {
 		{"forbidden", metricsForbidden, "config/reporter", serveStatus(http.StatusForbidden), nil},
 		{"not an API server", metricsUnexpected, metricProcessStart, serveStatus(http.StatusOK), nil},
 		{"redirect", metricsUnexpected, "status 302", http.RedirectHandler("/elsewhere", http.StatusFound).ServeHTTP, nil},
-		{"truncated response", metricsUnexpected, errIncompleteMetrics.Error(), func(w http.ResponseWriter, r *http.Request) {
+		{"truncated response", metricsUnexpected, "interrupted", func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Content-Length", "100000")
 			valid(w, r)
 		}, nil},

@@ -38,6 +38,9 @@ func normalizeTimestamps(s *v1alpha1.KMSNodeReportStatus) {
 	if r.Rotation.Pending != nil { // the estimate is recomputed for each report
 		times = append(times, &r.Rotation.Pending.EstimatedPromotion)
 	}
+	if r.Usage != nil {
+		times = append(times, &r.Usage.LastStatusAt)
+	}
 	for _, t := range times {
 		if *t != "" {
 			*t = placeholderTime

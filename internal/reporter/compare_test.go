@@ -15,6 +15,7 @@ func newRotatingStatus(t *testing.T) v1alpha1.KMSNodeReportStatus {
 	t.Helper()
 	r := loadReport(t, "node-rotating.json")
 	r.Rotation.Pending.EstimatedPromotion = "2026-11-30T06:20:00Z"
+	r.Usage = &report.Usage{State: report.UsagePolled, LastStatusAt: "2026-11-30T06:00:00Z"}
 	at := metav1.NewTime(time.Unix(1000, 0))
 	return v1alpha1.KMSNodeReportStatus{
 		ObservedAt: &at,
@@ -37,6 +38,8 @@ func TestHasSameContent(t *testing.T) {
 			later := metav1.NewTime(s.ObservedAt.Add(time.Hour))
 			s.ObservedAt, s.Conditions[0].LastTransitionTime = &later, later
 		}},
+		{"API server call", true, func(s *v1alpha1.KMSNodeReportStatus) { s.Report.Usage.LastStatusAt = "2026-11-30T06:01:00Z" }},
+		{"usage state", false, func(s *v1alpha1.KMSNodeReportStatus) { s.Report.Usage.State = report.UsageUnused }},
 		{"nil instead of empty list", true, func(s *v1alpha1.KMSNodeReportStatus) { s.Report.Readiness.Reasons = nil }},
 		{"promotion estimate changed", true, func(s *v1alpha1.KMSNodeReportStatus) {
 			s.Report.Rotation.Pending.EstimatedPromotion = "2026-11-30T06:20:05Z"

@@ -243,8 +243,8 @@ func (f *fixture) getReportFor(provider string) *v1alpha1.KMSNodeReport {
 func (f *fixture) requireCondition(status metav1.ConditionStatus, reason string) *v1alpha1.KMSNodeReport {
 	f.t.Helper()
 	o := f.getReport()
-	if o == nil || len(o.Status.Conditions) != 1 {
-		f.t.Fatalf("report = %+v, want exactly one condition; log:\n%s", o, f.log)
+	if o == nil || len(o.Status.Conditions) != 2 {
+		f.t.Fatalf("report = %+v, want ProviderReachable and APIServerEncrypting; log:\n%s", o, f.log)
 	}
 	if c := o.Status.Conditions[0]; c.Type != v1alpha1.ConditionProviderReachable || c.Status != status || c.Reason != reason {
 		f.t.Fatalf("condition %+v, want %s %s\n%s", c, status, reason, f.log)

@@ -43,24 +43,32 @@ func retainPlans(old []v1alpha1.NodeRetirement, requested []int32, failure *fetc
 	return kept
 }
 
-// buildConditions returns ProviderReachable and, if scraping is enabled, APIServerReadable. It
-// omits conditions of other field managers, which server-side apply preserves.
+// buildConditions returns the reporter's conditions. APIServerReadable requires scraping to be
+// enabled. It omits conditions of other field managers, which server-side apply preserves.
 func buildConditions(old *v1alpha1.KMSNodeReport, o observation) []metav1.Condition {
 	var set []metav1.Condition
-	add := func(name string, failure *fetchFailure, reason, message string) {
-		c := metav1.Condition{Type: name, Status: metav1.ConditionTrue, Reason: reason, Message: message,
-			ObservedGeneration: old.Generation, LastTransitionTime: metav1.NewTime(o.startedAt).Rfc3339Copy()}
-		if failure != nil {
-			c.Status, c.Reason, c.Message = metav1.ConditionFalse, failure.reason, failure.message
-		}
+	add := func(name string, c metav1.Condition) {
+		c.Type, c.ObservedGeneration, c.LastTransitionTime = name, old.Generation, metav1.NewTime(o.startedAt).Rfc3339Copy()
 		if last := meta.FindStatusCondition(old.Status.Conditions, name); last != nil {
 			set = append(set, *last)
 		}
 		meta.SetStatusCondition(&set, c)
 	}
-	add(v1alpha1.ConditionProviderReachable, o.providerFailure, reasonResponding, "the provider is responding on its report socket")
+	add(v1alpha1.ConditionProviderReachable,
+		newFetchCondition(o.providerFailure, reasonResponding, "the provider is responding on its report socket"))
 	if o.apiServer != nil || o.scrapeFailure != nil {
-		add(v1alpha1.ConditionAPIServerReadable, o.scrapeFailure, metricsRead, "the metrics of the node's API server were read successfully")
+		add(v1alpha1.ConditionAPIServerReadable,
+			newFetchCondition(o.scrapeFailure, metricsRead, "the metrics of the node's API server were read successfully"))
 	}
+	add(v1alpha1.ConditionAPIServerEncrypting, newEncryptingCondition(o.report, o.apiServer))
 	return set
+}
+
+// newFetchCondition returns a False condition for a failure, and otherwise a True one with the given
+// reason and message.
+func newFetchCondition(failure *fetchFailure, reason, message string) metav1.Condition {
+	if failure != nil {
+		return metav1.Condition{Status: metav1.ConditionFalse, Reason: failure.reason, Message: failure.message}
+	}
+	return metav1.Condition{Status: metav1.ConditionTrue, Reason: reason, Message: message}
 }

@@ -28,16 +28,16 @@ func TestRewriteRetriesRejectionDuringStartup(t *testing.T) {
 			}
 			_, _ = io.WriteString(w, `{"kind": "SelfSubjectAccessReview", "apiVersion": "authorization.k8s.io/v1", "status": {"allowed": true}}`)
 		default:
-			_, _ = io.WriteString(w, `{"kind": "PartialObjectMetadataList", "apiVersion": "meta.k8s.io/v1", "metadata": {}, "items": []}`)
+			_, _ = io.WriteString(w, `{"kind": "ThingList", "apiVersion": "example.org/v1", "metadata": {}, "items": []}`)
 		}
 	}))
 	defer server.Close()
-	r, err := New(&rest.Config{Host: server.URL})
+	r, err := New(&rest.Config{Host: server.URL}, Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	secrets := schema.GroupVersionResource{Version: "v1", Resource: "secrets"}
-	if _, err := r.Rewrite(t.Context(), secrets, func(Progress, error) {}); err != nil {
+	if _, err := r.ListObjects(t.Context(), secrets); err != nil {
 		t.Error(err)
 	}
 }
@@ -51,8 +51,8 @@ func TestRewriteDistinguishesDeletedObjectFromUnservedResource(t *testing.T) {
 		case r.URL.Path == "/readyz":
 		case r.Method == http.MethodPost:
 			_, _ = io.WriteString(w, `{"kind": "SelfSubjectAccessReview", "apiVersion": "authorization.k8s.io/v1", "status": {"allowed": true}}`)
-		case r.Method == http.MethodGet:
-			_, _ = io.WriteString(w, `{"kind": "PartialObjectMetadataList", "apiVersion": "meta.k8s.io/v1", "metadata": {}, "items": [
+		case strings.HasSuffix(r.URL.Path, "/things"):
+			_, _ = io.WriteString(w, `{"kind": "ThingList", "apiVersion": "example.org/v1", "metadata": {}, "items": [
 				{"metadata": {"name": "gone", "namespace": "a"}}, {"metadata": {"name": "there", "namespace": "a"}}]}`)
 		case strings.HasSuffix(r.URL.Path, "/gone"):
 			w.WriteHeader(http.StatusNotFound)
@@ -63,17 +63,54 @@ func TestRewriteDistinguishesDeletedObjectFromUnservedResource(t *testing.T) {
 		}
 	}))
 	defer server.Close()
-	r, err := New(&rest.Config{Host: server.URL})
+	r, err := New(&rest.Config{Host: server.URL}, Options{OnProgress: func(_ Progress, rejection error) {
+		if rejection != nil && !strings.HasPrefix(rejection.Error(), "a/there: ") {
+			t.Error(rejection)
+		}
+	}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	things := schema.GroupVersionResource{Group: "example.org", Version: "v1", Resource: "things"}
-	p, err := r.Rewrite(t.Context(), things, func(_ Progress, rejection error) {
-		if rejection != nil && !strings.HasPrefix(rejection.Error(), "a/there: ") {
-			t.Error(rejection)
-		}
-	})
-	if want := (Progress{Total: 2, Done: 2, Rejected: 1}); err != nil || p != want {
+	inventory, err := r.ListObjects(t.Context(), things)
+	if err != nil {
+		t.Fatal(err)
+	}
+	p, err := r.Rewrite(t.Context(), inventory)
+	want := Progress{Resource: things.GroupResource(), State: Patching, Total: 2, Done: 2, Rejected: 1, Superseded: 1}
+	if err != nil || p != want {
 		t.Errorf("Rewrite() = %+v, %v; want %+v", p, err, want)
+	}
+}
+
+// A compaction between two pages expires the continue token. The response offers a new one.
+func TestListObjectsContinuesAfterCompaction(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		switch token := r.URL.Query().Get("continue"); {
+		case r.Method == http.MethodPost:
+			_, _ = io.WriteString(w, `{"kind": "SelfSubjectAccessReview", "apiVersion": "authorization.k8s.io/v1", "status": {"allowed": true}}`)
+		case token == "":
+			_, _ = io.WriteString(w, `{"kind": "SecretList", "apiVersion": "v1", "metadata": {"continue": "old"},
+				"items": [{"metadata": {"name": "a", "resourceVersion": "10"}}]}`)
+		case token == "old":
+			w.WriteHeader(http.StatusGone)
+			_, _ = io.WriteString(w, `{"kind": "Status", "apiVersion": "v1", "status": "Failure", "reason": "Expired", "code": 410,
+				"metadata": {"continue": "new"}}`)
+		default:
+			_, _ = io.WriteString(w, `{"kind": "SecretList", "apiVersion": "v1", "items": [{"metadata": {"name": "b", "resourceVersion": "9"}}]}`)
+		}
+	}))
+	defer server.Close()
+	r, err := New(&rest.Config{Host: server.URL}, Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	inventory, err := r.ListObjects(t.Context(), schema.GroupVersionResource{Version: "v1", Resource: "secrets"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if inventory.Count() != 2 || inventory.objects[0].name != "b" {
+		t.Errorf("listed %v, want b and a in revision order", inventory.objects)
 	}
 }

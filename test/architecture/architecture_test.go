@@ -83,7 +83,7 @@ func TestProviderLinksNoKubernetesClient(t *testing.T) {
 		assertNoDependency(t, p,
 			"k8s.io/client-go", "k8s.io/api", "k8s.io/apimachinery", "k8s.io/apiserver",
 			"sigs.k8s.io/controller-runtime", module+"internal/controller", module+"test",
-			module+"internal/evidence", "modernc.org", // only the manager needs SQLite
+			module+"internal/evidence", "modernc.org", "go.etcd.io", "github.com/jackc", "github.com/go-sql-driver",
 		)
 	}
 }

@@ -209,6 +209,9 @@ func (f *managerFixture) startReporter(i int, o framework.ReporterOptions) {
 	must(f.t, err)
 	o.Binary, o.Kubeconfig = f.binaryPath("bao-kms-manager"), f.writeKubeconfig(f.createToken(reporterAccount, node))
 	o.Node, o.Socket = name, f.Nodes[i].Provider.Files.ReportSocket
+	if f.Nodes[i].APIServer == nil {
+		kmstest.PollStatus(f.t, f.Nodes[i].Provider)
+	}
 	f.reporters[name] = testenv.Reporter(f.t, o)
 }
 

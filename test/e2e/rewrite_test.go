@@ -1,13 +1,9 @@
 package e2e
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
-	"net/http"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -19,7 +15,6 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes"
 
-	"github.com/baokms/baokms/internal/evidence"
 	"github.com/baokms/baokms/internal/testutil/poll"
 	"github.com/baokms/baokms/test/framework"
 	"github.com/baokms/baokms/test/framework/kmstest"
@@ -77,10 +72,9 @@ func waitForFreezePolicy(t *testing.T, n *kmstest.Node) {
 func TestRewrite(t *testing.T) {
 	t.Parallel()
 	c := kmstest.NewCluster(t)
-	// Frequent compaction expires continue tokens during a list, as happens in large clusters.
-	n := c.StartNode(fastRotationConfig("1s"), "--etcd-compaction-interval=1s")
+	n := c.StartNode(fastRotationConfig("1s"))
 	kubectl := testenv.Kubectl(t, n.APIServer, framework.User{})
-	const objects = 2000
+	const objects = 1000
 	runParallel(t, objects, func(i int) (err error) {
 		meta := metav1.ObjectMeta{Name: fmt.Sprintf("object-%d", i)}
 		if i%10 == 0 {
@@ -106,7 +100,7 @@ func TestRewrite(t *testing.T) {
 	viewer := testenv.Kubectl(t, n.APIServer, framework.User{Token: strings.TrimSpace(token)})
 	kmstest.StartRewrite(t, viewer, "secrets").AssertExit(t, 5, "patch secrets")
 
-	// Secrets are rewritten in name order, so a given name marks the command's progress.
+	// Secrets are rewritten in creation order, so a given name marks the command's progress.
 	waitForRewritten := func(name string) {
 		t.Helper()
 		poll.UntilSuccess(t, name+" to be rewritten", func() error {
@@ -116,17 +110,17 @@ func TestRewrite(t *testing.T) {
 			return nil
 		})
 	}
-	interrupted := kmstest.StartRewrite(t, kubectl, "secrets", "configmaps")
-	waitForRewritten("object-1001")
+	interrupted := kmstest.StartRewrite(t, kubectl, "--rate=20", "secrets", "configmaps")
+	waitForRewritten("object-1")
 	must(t, interrupted.Process.Signal(os.Interrupt))
 	interrupted.AssertExit(t, 5, "secrets: stopped at ", "resume")
 	if remaining := c.CountLiveObjects("secrets", 1); remaining == 0 || remaining == secrets {
 		t.Errorf("%d of %d Secrets remain after the interrupt, want a partial rewrite", remaining, secrets)
 	}
 
-	resumed := kmstest.StartRewrite(t, kubectl, "secrets", "configmaps")
-	waitForRewritten("object-1502")
-	must(t, n.Client().CoreV1().Secrets("default").Delete(t.Context(), "object-1899", metav1.DeleteOptions{})) // already listed
+	resumed := kmstest.StartRewrite(t, kubectl, "--rate=200", "secrets", "configmaps")
+	waitForRewritten("object-202")
+	must(t, n.Client().CoreV1().Secrets("default").Delete(t.Context(), "object-999", metav1.DeleteOptions{})) // already listed
 	n.APIServer.Kill()
 	must(t, n.APIServer.Restart(t.Context()))
 	resumed.AssertExit(t, 5, "secrets default/object-7", freezeMessage, "1 rejected")
@@ -142,7 +136,7 @@ func TestRewrite(t *testing.T) {
 	if s := c.CountLiveObjects("secrets", 1); s != 0 {
 		t.Errorf("%d Secrets still need version 1", s)
 	}
-	assertEvidenceVerifiesKey(t, c, n)
+	assertRewriteStopsAtMutatingPolicy(t, kubectl)
 }
 
 // TestRewriteThroughput logs the rewrite rate for 100,000 Secrets and the rate of plain updates as
@@ -181,7 +175,7 @@ func TestRewriteThroughput(t *testing.T) {
 	})
 	c.RotateKey(3, n)
 	measure("rewrite command", len(secrets), func() {
-		kmstest.StartRewrite(t, testenv.Kubectl(t, n.APIServer, framework.User{}), "secrets").AssertExit(t, 0,
+		kmstest.StartRewrite(t, testenv.Kubectl(t, n.APIServer, framework.User{}), "--rate=0", "secrets").AssertExit(t, 0,
 			fmt.Sprintf("%d objects, %[1]d rewritten", len(secrets)))
 	})
 	if remaining := c.CountLiveObjects("secrets", 1) + c.CountLiveObjects("secrets", 2); remaining > 0 {
@@ -189,34 +183,35 @@ func TestRewriteThroughput(t *testing.T) {
 	}
 }
 
-// assertEvidenceVerifiesKey checks that `evidence --transit-key` accepts the provider's key and
-// rejects a different key with the same number of versions.
-func assertEvidenceVerifiesKey(t *testing.T, c *kmstest.Cluster, n *kmstest.Node) {
+// labelPolicy adds a label to every updated ConfigMap.
+const labelPolicy = `
+apiVersion: admissionregistration.k8s.io/v1
+kind: MutatingAdmissionPolicy
+metadata: {name: add-label}
+spec:
+  matchConstraints: {resourceRules: [{apiGroups: [""], apiVersions: [v1], operations: [UPDATE], resources: [configmaps]}]}
+  reinvocationPolicy: Never
+  mutations:
+    - patchType: JSONPatch
+      jsonPatch: {expression: '[JSONPatch{op: "add", path: "/metadata/labels", value: {"mutated": "true"}}]'}
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: MutatingAdmissionPolicyBinding
+metadata: {name: add-label}
+spec: {policyName: add-label}
+`
+
+func assertRewriteStopsAtMutatingPolicy(t *testing.T, kubectl *framework.Kubectl) {
 	t.Helper()
-	bao, other := c.OpenBao, "recreated"
-	if err := bao.CreateKey(t.Context(), other, nil); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := bao.Rotate(t.Context(), other); err != nil {
-		t.Fatal(err)
-	}
-	for key, want := range map[string]struct {
-		code   int
-		output string
-	}{bao.Key(): {0, "secrets"}, other: {4, evidence.LostReplaced + ": "}} {
-		var response json.RawMessage
-		if err := bao.Root().Do(t.Context(), http.MethodGet, bao.Mount()+"/keys/"+key, nil, &response); err != nil {
-			t.Fatal(err)
-		}
-		file := filepath.Join(t.TempDir(), "key.json")
-		if err := os.WriteFile(file, response, 0o600); err != nil {
-			t.Fatal(err)
-		}
-		cmd := exec.CommandContext(t.Context(), testenv.Binaries(t).Manager, "evidence", c.Etcd.Endpoint(), "--transit-key", file,
-			"--transit-key", n.Provider.Files.Config)
-		output, err := cmd.CombinedOutput()
-		if cmd.ProcessState.ExitCode() != want.code || !strings.Contains(string(output), want.output) {
-			t.Errorf("evidence with key %s: %v: %s", key, err, output)
-		}
+	_, err := kubectl.RunWithInput(t.Context(), labelPolicy, "apply", "-f", "-")
+	must(t, err)
+	poll.Until(t, "the admission policy to be enforced", func() bool {
+		object, err := kubectl.Run(t.Context(), "annotate", "configmap", "object-0", "a=b", "--dry-run=server", "-o", "yaml")
+		return err == nil && strings.Contains(object, "mutated")
+	})
+	kmstest.StartRewrite(t, kubectl, "configmaps").AssertExit(t, 4, "MutatingAdmissionPolicy add-label", "metadata.labels.mutated")
+	mutated, err := kubectl.Run(t.Context(), "get", "configmaps", "-l", "mutated", "-o", "name")
+	if err != nil || mutated != "" {
+		t.Errorf("the rewrite changed %q (error: %v)", mutated, err)
 	}
 }

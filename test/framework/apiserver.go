@@ -17,6 +17,8 @@ import (
 // tokens.
 type APIServerOptions struct {
 	Etcd *Etcd
+	// StorageURL replaces Etcd with another server of the etcd API, such as kine.
+	StorageURL string
 	// Dir stores the certificates and the log. It is created if necessary.
 	Dir string
 	// CA issues the serving and client certificates. If nil, a CA is created in Dir.
@@ -51,6 +53,9 @@ func StartAPIServer(ctx context.Context, o APIServerOptions) (*APIServer, error)
 		if o.CA, err = NewCA(filepath.Join(o.Dir, "ca")); err != nil {
 			return nil, err
 		}
+	}
+	if o.StorageURL == "" {
+		o.StorageURL = o.Etcd.Endpoint()
 	}
 	a := &APIServer{options: o}
 	if err := a.issueCertificates(); err != nil {
@@ -126,7 +131,7 @@ func (a *APIServer) launch(ctx context.Context) error {
 
 func (a *APIServer) flags() []string {
 	flags := []string{
-		"--etcd-servers=" + a.options.Etcd.Endpoint(),
+		"--etcd-servers=" + a.options.StorageURL,
 		"--bind-address=127.0.0.1", "--advertise-address=127.0.0.1", fmt.Sprintf("--secure-port=%d", a.ports[0]),
 		"--tls-cert-file=" + a.servingCert.CertFile, "--tls-private-key-file=" + a.servingCert.KeyFile,
 		"--client-ca-file=" + a.options.CA.CertFile(),
@@ -157,6 +162,9 @@ func (a *APIServer) Restart(ctx context.Context) error {
 	}
 	return a.launch(ctx)
 }
+
+// AddFlags appends command-line flags, which take effect on Restart.
+func (a *APIServer) AddFlags(flags ...string) { a.options.Flags = append(a.options.Flags, flags...) }
 
 // URL returns https://127.0.0.1:PORT. It is stable across restarts.
 func (a *APIServer) URL() string { return "https://" + loopbackAddress(a.ports[0]) }

@@ -17,6 +17,8 @@ type EtcdOptions struct {
 	Dir string
 	// CA, if set, enables TLS and requires client certificates issued by this CA.
 	CA *CA
+	// QuotaBytes limits the database size. Zero selects etcd's default.
+	QuotaBytes int64
 }
 
 // Etcd is a single etcd server on loopback. Methods that start or stop the server must not run
@@ -69,7 +71,7 @@ func (e *Etcd) launch(ctx context.Context) error {
 			"--name=node", "--data-dir=" + filepath.Join(e.options.Dir, "data"),
 			"--listen-client-urls=" + e.Endpoint(), "--advertise-client-urls=" + e.Endpoint(),
 			"--listen-peer-urls=" + peer, "--initial-advertise-peer-urls=" + peer, "--initial-cluster=node=" + peer,
-			"--unsafe-no-fsync", "--log-level=warn",
+			"--unsafe-no-fsync", "--log-level=warn", fmt.Sprintf("--quota-backend-bytes=%d", e.options.QuotaBytes),
 		}, e.tlsFlags...),
 	})
 	if err != nil {
@@ -129,6 +131,25 @@ func (e *Etcd) Get(ctx context.Context, key string) ([]byte, error) {
 		return nil, fmt.Errorf("etcd has no key %s", key)
 	}
 	return response.KVs[0].Value, nil
+}
+
+// Put stores a raw value.
+func (e *Etcd) Put(ctx context.Context, key string, value []byte) error {
+	return e.callGateway(ctx, http.MethodPost, "/v3/kv/put", keyValue{[]byte(key), value}, nil)
+}
+
+// EtcdStatus is the state of an etcd member.
+type EtcdStatus struct {
+	// Size is the database size in bytes, including free pages.
+	Size int64 `json:"dbSize,string"`
+	// Errors includes the active alarms.
+	Errors []string `json:"errors"`
+}
+
+// Status returns the state of the member.
+func (e *Etcd) Status(ctx context.Context) (status EtcdStatus, err error) {
+	err = e.callGateway(ctx, http.MethodPost, "/v3/maintenance/status", struct{}{}, &status)
+	return status, err
 }
 
 // Keys lists the keys with a prefix, in order.

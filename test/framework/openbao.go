@@ -34,6 +34,9 @@ type OpenBaoOptions struct {
 	NoAudit bool
 	// NoSetup leaves the server unsealed but without mounts, policies or an audit device.
 	NoSetup bool
+	// SealKeys selects a static seal instead of Shamir. It holds the IDs of the current and, optionally,
+	// the previous key. Each key is derived from its ID. Vault has no static seal.
+	SealKeys []string
 
 	// raftMultiplier scales the Raft timeouts. The default of 1 suits a single server.
 	raftMultiplier int
@@ -177,13 +180,18 @@ func (b *OpenBao) initialize(ctx context.Context) error {
 		RootToken string   `json:"root_token"`
 	}
 	in := map[string]any{"secret_shares": 1, "secret_threshold": 1}
+	if len(b.options.SealKeys) > 0 {
+		clear(in)
+	}
 	if err := b.Root().Do(ctx, http.MethodPut, "sys/init", in, &response); err != nil {
 		return fmt.Errorf("initializing OpenBao: %w", err)
 	}
-	if len(response.Keys) != 1 || response.RootToken == "" {
-		return errors.New("initializing OpenBao: the response lacks the key share or the root token")
+	if response.RootToken == "" {
+		return errors.New("initializing OpenBao: the response lacks the root token")
 	}
-	b.unsealKey = response.Keys[0]
+	if len(response.Keys) > 0 {
+		b.unsealKey = response.Keys[0]
+	}
 	b.mu.Lock()
 	b.root = b.root.WithToken(response.RootToken)
 	b.mu.Unlock()
@@ -192,8 +200,10 @@ func (b *OpenBao) initialize(ctx context.Context) error {
 
 // Unseal unseals the server and waits until it is active or, in a cluster, a standby.
 func (b *OpenBao) Unseal(ctx context.Context) error {
-	if err := b.Root().Do(ctx, http.MethodPut, "sys/unseal", map[string]any{"key": b.unsealKey}, nil); err != nil {
-		return fmt.Errorf("unsealing OpenBao: %w", err)
+	if len(b.options.SealKeys) == 0 {
+		if err := b.Root().Do(ctx, http.MethodPut, "sys/unseal", map[string]any{"key": b.unsealKey}, nil); err != nil {
+			return fmt.Errorf("unsealing OpenBao: %w", err)
+		}
 	}
 	return waitUntil(ctx, b.process(), "OpenBao is active", func(ctx context.Context) error {
 		status, err := b.healthStatus(ctx)
@@ -240,6 +250,12 @@ func (b *OpenBao) RestartWithCA(ctx context.Context, ca *CA) error {
 		return err
 	}
 	b.options.CA = ca
+	return b.Restart(ctx)
+}
+
+// RestartWithSealKeys is like Restart, but replaces OpenBaoOptions.SealKeys.
+func (b *OpenBao) RestartWithSealKeys(ctx context.Context, ids ...string) error {
+	b.options.SealKeys = ids
 	return b.Restart(ctx)
 }
 

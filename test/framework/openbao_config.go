@@ -2,6 +2,7 @@ package framework
 
 import (
 	"cmp"
+	"crypto/sha256"
 	"encoding/json"
 	"fmt"
 	"path/filepath"
@@ -33,6 +34,9 @@ func (b *OpenBao) renderServerConfig(tls CertFiles) ([]byte, error) {
 		"cluster_addr": "https://" + loopbackAddress(ports[1]),
 		"log_level":    "info",
 	}
+	if len(b.options.SealKeys) > 0 {
+		config["seal"] = []any{map[string]any{"static": renderStaticSeal(b.options.SealKeys)}}
+	}
 	if UsesVault() {
 		// Vault requires an explicit choice with Raft storage.
 		config["disable_mlock"] = true
@@ -45,6 +49,14 @@ func (b *OpenBao) renderServerConfig(tls CertFiles) ([]byte, error) {
 		return nil, fmt.Errorf("encoding the configuration of OpenBao: %w", err)
 	}
 	return raw, nil
+}
+
+func renderStaticSeal(ids []string) map[string]string {
+	seal := map[string]string{}
+	for i, setting := range []string{"current_key", "previous_key"}[:len(ids)] {
+		seal[setting+"_id"], seal[setting] = ids[i], fmt.Sprintf("%x", sha256.Sum256([]byte(ids[i])))
+	}
+	return seal
 }
 
 // serverCommand returns the OpenBao server command. It clears the OpenBao environment variables

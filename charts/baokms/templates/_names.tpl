@@ -5,7 +5,9 @@ because admission policies, bindings and documented commands refer to them.
 */}}
 {{- define "baokms.applyNamePrefix" -}}
 {{- $prefix := (index . 0).Values.fullnameOverride | default "bao-kms" -}}
-{{- regexReplaceAll "bao-kms-(manager|node-reporter|remote-reporters|openbao|viewer|editor|approver|approval)\\b" (index . 1) (printf "%s-${1}" $prefix) }}
+{{- $renamed := regexReplaceAll "bao-kms-(manager|node-reporter|remote-reporters|openbao|viewer|editor|approver|approval)\\b" (index . 1) (printf "%s-${1}" $prefix) -}}
+{{- /* The NetworkPolicy of an OpenBaoCluster admits the controller by this label. */ -}}
+{{- replace (printf "app.kubernetes.io/name: %s-openbao" $prefix) "app.kubernetes.io/name: bao-kms-openbao" $renamed }}
 {{- end }}
 
 {{/* Selector labels. Takes a dict with root and the component name. */}}

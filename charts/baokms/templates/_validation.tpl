@@ -9,8 +9,11 @@ Validates the cross-field rules that values.schema.json cannot express.
 {{- if not (or $values.manager.enabled $values.reporter.enabled $values.openbao.enabled $values.crds.install) }}
 {{- fail "manager.enabled, reporter.enabled, openbao.enabled and crds.install are all false, so there is nothing to install; enable at least one of them" }}
 {{- end }}
-{{- if and $values.openbao.enabled $values.crds.install (not $values.crds.keep) }}
-{{- fail "crds.keep=false would delete every OpenBaoCluster on uninstall without confirmation; set crds.keep=true when openbao.enabled is set" }}
+{{- if and $values.openbao.enabled (eq $values.openbao.namespace .Release.Namespace) (or $values.manager.enabled $values.reporter.enabled) }}
+{{- fail "openbao.namespace is the release namespace, where OpenBao's administrators could use the privileges of the manager and the reporters; choose another namespace, or set manager.enabled and reporter.enabled to false" }}
+{{- end }}
+{{- if and $values.openbao.enabled $values.openbao.serviceMonitor.enabled (not $values.openbao.serviceMonitor.insecureSkipVerify) }}
+{{- fail "openbao.serviceMonitor would send the Prometheus token to the controller, whose certificate is self-signed; accept the risk with openbao.serviceMonitor.insecureSkipVerify" }}
 {{- end }}
 {{- if and $values.remoteReporters.enabled (not (or (include "baokms.managesThisCluster" .) (include "baokms.reportsToThisCluster" .))) }}
 {{- fail "remoteReporters.enabled requires a manager or reporter that uses this cluster; set it in the release of the cluster that stores the plans" }}

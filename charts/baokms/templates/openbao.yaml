@@ -1,7 +1,22 @@
 {{- $values := .Values.openbao }}
 {{- if $values.enabled }}
-{{- $context := dict "root" . "name" (include "baokms.applyNamePrefix" (list . "bao-kms-openbao")) }}
-{{- range list "role" "binding" "user-roles" "deletion-policy" "service" }}
+{{- $context := dict "root" . "name" "bao-kms-openbao" }}
+{{- /* OpenBao keeps running after an uninstall, so the objects that it needs are always kept. */}}
+{{- $keep := dict "helm.sh/resource-policy" "keep" "argocd.argoproj.io/sync-options" "Delete=false,Prune=false" }}
+{{- $base := list "token-review" "author-policy" "deletion-policy" }}
+{{- if .Values.crds.install }}
+{{- $base = append $base "kms.baokms.io_openbaoclusters" }}
+{{- end }}
+{{- if and $values.createNamespace (ne $values.namespace .Release.Namespace) }}
+{{- $base = append $base "namespace" }}
+{{- end }}
+{{- range $base }}
+{{- include "baokms.renderManifest" (merge (dict "file" (printf "files/openbao-base/%s.yaml" .) "annotations" $keep) $context) }}
+{{- end }}
+{{- if $values.serviceMonitor.enabled }}
+{{- include "baokms.renderManifest" (merge (dict "file" "files/openbao/prometheus/service-monitor.yaml" "labels" $values.serviceMonitor.labels) $context) }}
+{{- end }}
+{{- range list "role" "binding" "user-roles" "controller-policy" "service" }}
 {{- include "baokms.renderManifest" (merge (dict "file" (printf "files/openbao/%s.yaml" .)) $context) }}
 {{- end }}
 {{- /* Apply the values to the Deployment from config/. */}}

@@ -43,6 +43,9 @@ spec:
     - jsonPath: .status.report.preflight.result
       name: Preflight
       type: string
+    - jsonPath: .status.conditions[?(@.type=="APIServerEncrypting")].status
+      name: Encrypting
+      type: string
     - jsonPath: .status.observedAt
       name: Seen
       type: date
@@ -127,13 +130,35 @@ spec:
                     maxItems: 16
                     type: array
                     x-kubernetes-list-type: atomic
+                  plaintextResources:
+                    description: |-
+                      PlaintextResources lists up to 16 resources that the API server was observed to write
+                      unencrypted with its current EncryptionConfiguration. It considers Secrets and every resource
+                      that the API server has encrypted or decrypted since it started.
+                    items:
+                      maxLength: 317
+                      type: string
+                    maxItems: 16
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  writeKeyIDHashes:
+                    description: |-
+                      WriteKeyIDHashes is the subset of keyIDHashes whose provider has encrypted an object since
+                      the API server last loaded its EncryptionConfiguration.
+                    items:
+                      maxLength: 43
+                      type: string
+                    maxItems: 16
+                    type: array
+                    x-kubernetes-list-type: atomic
                 type: object
                 x-kubernetes-map-type: atomic
               conditions:
                 description: |-
                   Conditions describe the reporter's data sources. If ProviderReachable is False, the provider
                   is not responding and the report dates from observedAt. APIServerReadable is present if the
-                  reporter is configured to read the API server's metrics.
+                  reporter is configured to read the API server's metrics. APIServerEncrypting reports whether
+                  the API server encrypts with this provider.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.
@@ -534,6 +559,23 @@ spec:
                       type: object
                     type: array
                     x-kubernetes-list-type: atomic
+                  usage:
+                    description: |-
+                      Usage reports whether an API server polls the provider. It is unset until the KMS socket is
+                      bound.
+                    properties:
+                      lastStatusAt:
+                        description: LastStatusAt is the time of the last call since
+                          the provider started.
+                        type: string
+                      state:
+                        description: |-
+                          State is polled, unused (no call for three minutes), or unknown (no call since a more recent
+                          start).
+                        type: string
+                    required:
+                    - state
+                    type: object
                 required:
                 - apiVersion
                 - generatedAt

@@ -1,5 +1,5 @@
 // Command build installs the servers for the tests and the demo in bin/servers. It uses prebuilt
-// binaries where possible and otherwise compiles the module in hack/servers/kubernetes. It prints
+// binaries where possible and otherwise compiles the modules in hack/servers. It prints
 // nothing for servers that are up to date.
 //
 //	go run ./hack/servers/build [NAME ...]
@@ -25,7 +25,10 @@ var components = []component{
 	{name: "openbao", fetch: fetchOpenBao},
 	{name: "openbao-2.6", fetch: fetchOldOpenBao},
 	{name: "vault", fetch: fetchVault},
+	{name: "seaweedfs", fetch: fetchSeaweedFS},
 	{name: "envtest", fetch: installEnvtest},
+	{name: "kine", source: "kine"},
+	{name: "kubernetes-oldest", fetch: fetchOldestKubernetes},
 	controlPlane,
 	{name: "node", source: "kubernetes/node", links: []string{
 		"kubelet", "kube-controller-manager", "kube-scheduler", "kube-proxy", "coredns", "kubeadm", "etcdutl",

@@ -111,13 +111,15 @@ func (r *Reconciler) requestsForPlans(ctx context.Context, matches func(*v1alpha
 
 // The controller reads only through list and watch. Events for cluster-scoped objects go to the
 // default namespace, and the Lease is in the manager's namespace. TokenReviews and
-// SubjectAccessReviews protect the metrics endpoint.
+// SubjectAccessReviews protect the metrics endpoint. The API server's /metrics provides the etcd
+// database size for spec.rewrite.
 //
 // +kubebuilder:rbac:groups=kms.baokms.io,resources=kmsrotationplans,verbs=list;watch
 // +kubebuilder:rbac:groups=kms.baokms.io,resources=kmsrotationplans/status,verbs=patch
 // +kubebuilder:rbac:groups=kms.baokms.io,resources=kmsnodereports,verbs=list;watch
 // +kubebuilder:rbac:groups="",resources=nodes,verbs=list;watch
 // +kubebuilder:rbac:groups=storagemigration.k8s.io,resources=storageversionmigrations,verbs=list;watch;create
+// +kubebuilder:rbac:urls=/metrics,verbs=get
 // +kubebuilder:rbac:groups=authentication.k8s.io,resources=tokenreviews,verbs=create
 // +kubebuilder:rbac:groups=authorization.k8s.io,resources=subjectaccessreviews,verbs=create
 // +kubebuilder:rbac:groups=events.k8s.io,resources=events,verbs=create;patch,namespace=default
@@ -152,7 +154,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	case err != nil:
 		return reconcile.Result{}, err
 	}
-	out := assess.Assess(in)
+	out := r.assessPlan(ctx, in)
 	conflict, err := r.patchStatus(ctx, plan, out.Status)
 	if isTooLarge(err) {
 		log.FromContext(ctx).Error(err, "Status exceeds the object size limit; see the plan's conditions", "nodes", len(in.Nodes))
@@ -166,6 +168,17 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 		return reconcile.Result{}, err
 	}
 	return requeueResult(conflict, out.Next), nil
+}
+
+// assessPlan evaluates the plan. It measures etcd only if migrations are about to start, because
+// collecting metrics is expensive for the API server.
+func (r *Reconciler) assessPlan(ctx context.Context, in assess.Input) assess.Output {
+	out := assess.Assess(in)
+	if len(out.Migrations) == 0 {
+		return out
+	}
+	in.Migrator.SpaceProblem = r.migrations.checkSpace(ctx, in)
+	return assess.Assess(in)
 }
 
 // requeueResult requeues promptly after a write conflict, and otherwise at next unless it is zero.

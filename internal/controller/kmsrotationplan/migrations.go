@@ -1,9 +1,11 @@
 package kmsrotationplan
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -24,14 +26,25 @@ import (
 // it is repeated while a required resource is missing.
 const discoveryInterval = 10 * time.Second
 
-// migrationSource provides the StorageVersionMigration watch and cached discovery data.
+const (
+	// usageTTL is the minimum time between requests for the API server's metrics.
+	usageTTL = 10 * time.Second
+	// usageTimeout leaves time to update the status after a request for the metrics stalls.
+	usageTimeout = reconcileTimeout / 2
+)
+
+// migrationSource provides the StorageVersionMigration watch, and caches discovery data and
+// storage usage.
 type migrationSource struct {
 	watch     *lazyWatch
-	discovery discovery.ServerResourcesInterfaceWithContext
+	discovery *discovery.DiscoveryClient
 
 	mu           sync.Mutex
 	served       []*metav1.APIResourceList
 	discoveredAt time.Time
+	usage        rewrite.Usage
+	usageErr     error
+	measuredAt   time.Time
 }
 
 // observeMigrations returns the cluster's migration support and its existing migrations. It returns
@@ -57,6 +70,31 @@ func (r *Reconciler) observeMigrations(ctx context.Context, plan *v1alpha1.KMSRo
 	}
 	migrator.Migrations = migrationList.Items
 	return migrator, nil
+}
+
+// checkSpace returns the reason why etcd cannot accommodate the plan's migrations, or nil.
+func (m *migrationSource) checkSpace(ctx context.Context, in assess.Input) *assess.SpaceProblem {
+	usage, err := m.readUsage(ctx)
+	if err != nil {
+		return &assess.SpaceProblem{Reason: assess.ReasonEtcdSizeUnknown, Cause: err.Error()}
+	}
+	quota := cmp.Or(in.Plan.Spec.Rewrite.EtcdQuotaBytes, rewrite.DefaultQuota)
+	if err := usage.CheckMigration(slices.Collect(maps.Values(in.Migrator.Resources)), quota); err != nil {
+		return &assess.SpaceProblem{Reason: assess.ReasonInsufficientSpace, Cause: err.Error()}
+	}
+	return nil
+}
+
+func (m *migrationSource) readUsage(ctx context.Context) (rewrite.Usage, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if time.Since(m.measuredAt) >= usageTTL {
+		ctx, cancel := context.WithTimeout(ctx, usageTimeout)
+		defer cancel()
+		m.usage, m.usageErr = rewrite.ReadUsage(ctx, m.discovery.RESTClient())
+		m.measuredAt = time.Now()
+	}
+	return m.usage, m.usageErr
 }
 
 // discoverSupport resolves the resource names and checks that the migration API is served.

@@ -175,9 +175,11 @@ func (rc *reconciliation) reconcileManagedCertificate(ctx context.Context) error
 	return nil
 }
 
-// getSecretOrEmpty returns the named Secret, or an empty one if it does not exist.
+// getSecretOrEmpty returns the named Secret, or an empty one if it does not exist. It bypasses the
+// cache, because applying a stale CA Secret would undo recoverCA.
 func (rc *reconciliation) getSecretOrEmpty(ctx context.Context, name string) (*corev1.Secret, error) {
-	s, err := rc.getSecret(ctx, name)
+	s := &corev1.Secret{}
+	err := rc.apiReader.Get(ctx, objectKey(rc.cluster.Namespace, name), s)
 	if apierrors.IsNotFound(err) {
 		return &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Name: name}}, nil
 	}

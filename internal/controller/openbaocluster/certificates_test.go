@@ -18,6 +18,7 @@ import (
 	"github.com/baokms/baokms/api/v1alpha1"
 	"github.com/baokms/baokms/internal/controller/openbaocluster/certs"
 	"github.com/baokms/baokms/internal/controller/openbaocluster/decide"
+	"github.com/baokms/baokms/internal/controller/openbaocluster/render"
 )
 
 // issueCertificate returns the Secret data of a new CA and of a serving certificate that it issued.
@@ -168,8 +169,8 @@ func TestSwitchTLSSecret(t *testing.T) {
 				rc.client.Get(t.Context(), objectKey("keys", "bao-snapshot"), schedule)); err != nil {
 				t.Fatal(err)
 			}
-			if v := schedule.Spec.JobTemplate.Spec.Template.Spec.Volumes[0]; v.Secret.SecretName != want {
-				t.Errorf("snapshot pods mount Secret %s, want %s", v.Secret.SecretName, want)
+			if got := render.MountedTLSSecret(schedule.Spec.JobTemplate.Spec.Template.Spec); got != want {
+				t.Errorf("snapshot pods mount Secret %s, want %s", got, want)
 			}
 		})
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"k8s.io/apimachinery/pkg/api/meta"
 	"sigs.k8s.io/controller-runtime/pkg/cache"
 
 	"github.com/baokms/baokms/api/v1alpha1"
@@ -15,6 +16,9 @@ import (
 // block reconciliation.
 func (rc *reconciliation) detectCircularDependency(ctx context.Context) (nodes []string, known bool) {
 	informer, err := rc.reports.GetInformer(ctx, &v1alpha1.KMSNodeReport{}, cache.BlockUntilSynced(false))
+	if meta.IsNoMatchError(err) { // The optional node reporters are not installed.
+		return nil, true
+	}
 	if err != nil || !informer.HasSynced() {
 		return nil, false
 	}

@@ -20,6 +20,12 @@ const (
 	reasonAsExpected = "AsExpected"
 	reasonPending    = "Pending"
 
+	reasonProgressDeadlineExceeded = "ProgressDeadlineExceeded"
+	reasonRolledOut                = "RolledOut"
+	reasonVersionMismatch          = "VersionMismatch"
+	reasonLeaderTransferFailed     = "LeaderTransferFailed"
+	reasonForeignNode              = "ForeignNode"
+
 	reasonCertificateValid  = "CertificateValid"
 	reasonSecretMissing     = "SecretMissing"
 	reasonSecretInvalid     = "SecretInvalid"
@@ -31,7 +37,6 @@ const (
 	reasonVolumesUninitialized   = "VolumesUninitialized"
 	reasonSpecInvalid            = "SpecInvalid"
 	reasonStorageClassMissing    = "StorageClassMissing"
-	reasonJWKSUnavailable        = "JWKSUnavailable"
 	reasonDataLost               = "DataLost"
 	reasonRootTokenLost          = "RootTokenLost"
 	reasonOwnershipConflict      = "OwnershipConflict"
@@ -55,6 +60,29 @@ const (
 	reasonResizeFailed           = "ResizeFailed"
 )
 
+// Condition reasons of backups, restores and KMS keys.
+const (
+	reasonCheckingBackups   = "CheckingBackups"
+	reasonRestoring         = "Restoring"
+	reasonKeysBackedUp      = "KeysBackedUp"
+	reasonKeysExist         = "KeysExist"
+	reasonKeyNotCreated     = "KeyNotCreated"
+	reasonKeyBackupPending  = "KeyBackupPending"
+	reasonKeysUnreadable    = "KeysUnreadable"
+	reasonStoreUnavailable  = "StoreUnavailable"
+	reasonStoreAccessDenied = "StoreAccessDenied"
+	reasonStoreFull         = "StoreFull"
+	reasonBackupCorrupt     = "BackupCorrupt"
+	reasonBackupsExist      = "BackupsExist"
+	reasonBackupsDiverged   = "BackupsDiverged"
+	reasonSealKeyMissing    = "SealKeyMissing"
+	reasonBackupNotFound    = "BackupNotFound"
+	reasonBackupCheckFailed = "BackupCheckFailed"
+	reasonRestoreFailed     = "RestoreFailed"
+	reasonKeyMissing        = "KeyMissing"
+	reasonKeyNotBackedUp    = "KeyNotBackedUp"
+)
+
 // requiredConditions are present on every cluster, in addition to Ready and Degraded.
 var requiredConditions = []string{v1alpha1.ConditionTLSReady, v1alpha1.ConditionInitialized, v1alpha1.ConditionAvailable,
 	v1alpha1.ConditionRaftHealthy, v1alpha1.ConditionStorageReady}
@@ -68,8 +96,9 @@ func findCondition(conditions []metav1.Condition, conditionType string) metav1.C
 }
 
 func (rc *reconciliation) setCondition(conditionType string, status metav1.ConditionStatus, reason, format string, args ...any) {
+	message := abbreviate(fmt.Sprintf(format, args...), maxConditionBytes)
 	meta.SetStatusCondition(&rc.cluster.Status.Conditions, metav1.Condition{
-		Type: conditionType, Status: status, Reason: reason, Message: fmt.Sprintf(format, args...), ObservedGeneration: rc.cluster.Generation,
+		Type: conditionType, Status: status, Reason: reason, Message: message, ObservedGeneration: rc.cluster.Generation,
 	})
 }
 
@@ -108,6 +137,8 @@ func mostSevereCondition(conditions []metav1.Condition) metav1.Condition {
 	for _, c := range conditions {
 		switch {
 		case c.Type == v1alpha1.ConditionReady, c.Type == v1alpha1.ConditionDegraded:
+		case c.Reason == reasonKeyNotCreated: // Administrators create the keys after the cluster is Ready.
+		case c.Reason == reasonKeyBackupPending: // This becomes KeyNotBackedUp after keyBackupDeadline.
 		case c.Type == v1alpha1.ConditionSnapshotsReady && c.Status == metav1.ConditionUnknown: // No snapshot has been taken yet.
 		case c.Status == metav1.ConditionFalse && requiresIntervention[c.Reason]:
 			return c
@@ -121,6 +152,7 @@ func mostSevereCondition(conditions []metav1.Condition) metav1.Condition {
 func (rc *reconciliation) setDegradedCondition(worst metav1.Condition, reconcileErr error) {
 	previous := findCondition(rc.cluster.Status.Conditions, v1alpha1.ConditionDegraded)
 	electionStalled := worst.Reason == reasonNoLeader && rc.now().Sub(worst.LastTransitionTime.Time) > electionGracePeriod
+	stalled := rc.findStalledCondition()
 	switch {
 	case reconcileErr != nil:
 		rc.markTrue(v1alpha1.ConditionDegraded, reasonFailed, "%s", formatError(reconcileErr))
@@ -128,6 +160,8 @@ func (rc *reconciliation) setDegradedCondition(worst metav1.Condition, reconcile
 		rc.markTrue(v1alpha1.ConditionDegraded, worst.Reason, "%s", worst.Message)
 	case rc.upgradeBlocked != nil:
 		rc.markTrue(v1alpha1.ConditionDegraded, reasonUpgradeBlocked, "%s.", capitalize(rc.upgradeBlocked.Error()))
+	case stalled != nil:
+		rc.markStalled(stalled)
 	case len(rc.observed.dependentNodes) > 0:
 		rc.markTrue(v1alpha1.ConditionDegraded, reasonCircularDependency,
 			"This OpenBao stores the KMS keys of the Kubernetes cluster that hosts it: the provider on %s uses "+
@@ -154,10 +188,8 @@ func (rc *reconciliation) setReadyCondition(worst metav1.Condition, reconcileErr
 	case worst.Type != "":
 		rc.markFalse(v1alpha1.ConditionReady, worst.Reason, "%s", worst.Message)
 		// Back off, because a long-lasting problem probably needs an external fix.
-		notReadyFor := rc.now().Sub(findCondition(c.Status.Conditions, v1alpha1.ConditionReady).LastTransitionTime.Time)
+		notReadyFor := rc.now().Sub(rc.lastProgressTime(findCondition(c.Status.Conditions, v1alpha1.ConditionReady)))
 		rc.requeueAfter = max(pollInterval, min(notReadyFor/10, resyncInterval/2))
-	case rc.upgradeBlocked != nil:
-		rc.markFalse(v1alpha1.ConditionReady, reasonUpgradeBlocked, "%s.", capitalize(rc.upgradeBlocked.Error()))
 	case rc.writer.Changed || rc.observed.voters != nil && !isStatusCurrent(rc.observed.voters):
 		rc.requeueSoon()
 		rc.markFalse(v1alpha1.ConditionReady, reasonProgressing, "Waiting for the applied changes to take effect.")
@@ -173,13 +205,32 @@ const electionGracePeriod = 2 * time.Minute
 
 // requiresIntervention contains the reasons that the controller cannot resolve by itself.
 var requiresIntervention = map[string]bool{
+	reasonSealKeyChanged:         true,
+	reasonSealKeyInUse:           true,
+	reasonSealTypeChanged:        true,
+	reasonCAExpiring:             true,
+	reasonDrillFailed:            true,
 	reasonSecretMissing:          true,
 	reasonSecretInvalid:          true,
 	reasonStorageClassMissing:    true,
-	reasonJWKSUnavailable:        true,
 	reasonSpecInvalid:            true,
 	reasonInitializationFailed:   true,
 	reasonVolumesUninitialized:   true,
+	reasonVersionMismatch:        true,
+	reasonLeaderTransferFailed:   true,
+	reasonForeignNode:            true,
+	reasonStoreUnavailable:       true,
+	reasonStoreAccessDenied:      true,
+	reasonStoreFull:              true,
+	reasonBackupCorrupt:          true,
+	reasonBackupsExist:           true,
+	reasonBackupsDiverged:        true,
+	reasonSealKeyMissing:         true,
+	reasonBackupNotFound:         true,
+	reasonBackupCheckFailed:      true,
+	reasonRestoreFailed:          true,
+	reasonKeyMissing:             true,
+	reasonKeyNotBackedUp:         true,
 	reasonDataLost:               true,
 	reasonRootTokenLost:          true,
 	reasonOwnershipConflict:      true,

@@ -69,7 +69,7 @@ func TestAvailableConditionExplainsUnreadyPods(t *testing.T) {
 			ObjectMeta: metav1.ObjectMeta{Name: "bao-0", CreationTimestamp: createdAt},
 			Status:     corev1.PodStatus{Phase: c.phase},
 		}}
-		rc.observed.unreadyReason = rc.diagnoseUnreadyPods(t.Context())
+		rc.observeRaft(t.Context())
 		rc.setRaftStatus(decide.Step{Converged: true})
 		rc.expectCondition(t, v1alpha1.ConditionAvailable, metav1.ConditionFalse, reasonNoLeader, "bao-0", c.wantDetail)
 	}
@@ -106,6 +106,8 @@ func TestNotReadyWhileChangeIsPending(t *testing.T) {
 func TestPausedClusterReportsHealthyRaft(t *testing.T) {
 	rc := newUpgradeReconciliation(v1alpha1.RollingUpdate, "2.7.2", "old")
 	rc.Reconciler = newTestReconciliation(t, &v1alpha1.OpenBaoCluster{}).Reconciler
+	rc.stubToken()
+	rc.stubOpenBao(t, func(string) string { return "{}" })
 	if err := rc.reconcilePaused(t.Context()); err != nil {
 		t.Fatal(err)
 	}

@@ -18,6 +18,17 @@ import (
 // with the DeleteVolumes policy.
 const finalizer = "kms.baokms.io/delete-volumes"
 
+// annotationConfirmDeletion confirms the deletion of a cluster that has kmsKeys. Its value must be the
+// cluster's name.
+const annotationConfirmDeletion = "kms.baokms.io/confirm-deletion"
+
+// canDeleteVolumes reports whether deleting the cluster may destroy its data. The admission policy
+// checks the same confirmation, but deleting the CRD bypasses admission.
+func canDeleteVolumes(c *v1alpha1.OpenBaoCluster) bool {
+	confirmed := len(c.Spec.KMSKeys) == 0 || c.Annotations[annotationConfirmDeletion] == c.Name
+	return c.Spec.DeletionPolicy == v1alpha1.DeletionDeleteVolumes && confirmed
+}
+
 // reconcileFinalizer adds or removes the finalizer. It never adds it to a terminating object, which
 // the API server would reject.
 func (rc *reconciliation) reconcileFinalizer(ctx context.Context, desired bool) error {
@@ -44,6 +55,12 @@ func (rc *reconciliation) reconcileDelete(ctx context.Context) (bool, error) {
 	}
 	if rc.cluster.Spec.DeletionPolicy != v1alpha1.DeletionDeleteVolumes { // The policy changed after the finalizer was added.
 		return true, rc.reconcileFinalizer(ctx, false)
+	}
+	if !canDeleteVolumes(rc.cluster) {
+		rc.recorder.Eventf(rc.cluster, nil, corev1.EventTypeWarning, "DeletionNotConfirmed", "Delete",
+			"The cluster stores KMS keys, so it keeps running. Set spec.deletionPolicy to Retain to keep its volumes, "+
+				"or annotate it with %s=%s to destroy them.", annotationConfirmDeletion, rc.cluster.Name)
+		return false, nil
 	}
 	if err := rc.observe(ctx); err != nil {
 		return true, err

@@ -3,10 +3,13 @@ package openbaocluster
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"k8s.io/apimachinery/pkg/util/json"
+	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/baokms/baokms/internal/controller/openbaocluster/certs"
+	"github.com/baokms/baokms/internal/controller/openbaocluster/drill"
 	"github.com/baokms/baokms/internal/controller/openbaocluster/render"
 )
 
@@ -17,7 +20,7 @@ const (
 	adminMount = "baokms-admin"
 )
 
-// controllerPolicy grants the controller's Raft operations.
+// controllerPolicy grants the controller's Raft, seal and restore drill operations.
 //
 // The policy texts in this file are compatibility contracts and contain no comments. The controller
 // may write only the exact text that an administrator approved, so any change to a managed policy,
@@ -37,9 +40,21 @@ path "sys/storage/raft/remove-peer" {
 path "sys/step-down" {
   capabilities = ["update", "sudo"]
 }
+
+path "sys/rotate/root" {
+  capabilities = ["update", "sudo"]
+}
+
+path "auth/baokms-admin/certs/admin" {
+  capabilities = ["read"]
+}
+
+path "baokms-canary/encrypt/baokms-canary" {
+  capabilities = ["update"]
+}
 `
 
-// snapshotPolicy is the only policy of snapshot Jobs.
+// snapshotPolicy lets snapshot Jobs download a snapshot.
 const snapshotPolicy = `path "sys/storage/raft/snapshot" {
   capabilities = ["read"]
 }
@@ -47,56 +62,70 @@ const snapshotPolicy = `path "sys/storage/raft/snapshot" {
 
 const snapshotPolicyName = "baokms-snapshot"
 
-// jwksPath is the API server endpoint that publishes the ServiceAccount token verification keys.
-const jwksPath = "/openid/v1/jwks"
-
 const adminPolicy = `path "*" {
   capabilities = ["create", "read", "update", "patch", "delete", "list", "sudo"]
 }
 `
 
-// buildAuthRequests returns the requests that configure the JWT auth method, roles and policies for
-// the controller and the snapshot Jobs.
+// buildAuthRequests returns the requests that configure the Kubernetes auth method, roles and policies
+// for the controller and its Jobs.
 func (rc *reconciliation) buildAuthRequests(ctx context.Context) ([]render.Request, error) {
 	account, err := rc.tokenSource.serviceAccount(ctx)
 	if err != nil {
 		return nil, err
 	}
-	token, err := rc.tokenSource.token(ctx, rc.audience(), rc.now())
-	if err != nil {
-		return nil, err
-	}
-	issuer, err := parseIssuer(token)
-	if err != nil {
-		return nil, err
-	}
-	// Avoid OIDC discovery, because pods may be unable to reach or verify the issuer's host.
-	config := map[string]any{"jwks_url": "https://kubernetes.default.svc" + jwksPath, "jwks_ca_pem": rc.clusterCA, "bound_issuer": issuer}
-	role := func(request, name, subject string, policies ...any) render.Request {
-		return render.Request{Name: request, Path: "auth/" + authMount + "/role/" + name, Data: map[string]any{
-			"role_type": "jwt", "user_claim": "sub", "bound_audiences": []any{rc.audience()}, "bound_subject": subject,
-			"token_policies": policies, "token_no_default_policy": true, "token_type": "batch", "token_ttl": "60s",
-		}}
-	}
-	return []render.Request{
+	// OpenBao uses the token and CA of its own pod. The configuration contains nothing specific to this
+	// Kubernetes cluster, so it remains valid after a restore into another one.
+	config := map[string]any{"kubernetes_host": "https://kubernetes.default.svc"}
+	role := rc.newRoleRequest
+	return slices.Concat([]render.Request{
 		{Name: "baokms-controller-policy", Path: "sys/policies/acl/" + authMount, Data: map[string]any{"policy": controllerPolicy}},
 		{Name: "baokms-snapshot-policy", Path: "sys/policies/acl/" + snapshotPolicyName, Data: map[string]any{"policy": snapshotPolicy}},
 		{Name: "baokms-approval",
 			Path: "sys/policies/acl/" + approvalPolicyName, Data: map[string]any{"policy": renderApprovalPolicy(rc.managedPolicies())}},
-		{Name: "baokms-controller-login", Path: "sys/auth/" + authMount, Data: map[string]any{"type": "jwt"}},
+		{Name: "baokms-controller-login", Path: "sys/auth/" + authMount, Data: map[string]any{"type": "kubernetes"}},
 		{Name: "baokms-controller-issuer", Path: "auth/" + authMount + "/config", Data: config},
-		role("baokms-controller-role", authRole, "system:serviceaccount:"+account.Namespace+":"+account.Name, authMount, approvalPolicyName),
-		role("baokms-snapshot-role",
-			render.RoleSnapshot, "system:serviceaccount:"+rc.cluster.Namespace+":"+rc.cluster.Name, snapshotPolicyName),
-	}, nil
+		role("baokms-controller-role", authRole, account, authMount, approvalPolicyName, keysPolicyName, caBackupMount),
+		role("baokms-snapshot-role", render.RoleSnapshot, client.ObjectKeyFromObject(rc.cluster), snapshotPolicyName, keysPolicyName),
+	}, rc.buildBackupRequests(), drill.SetupRequests()), nil
+}
+
+// newRoleRequest returns the request that creates an auth role for the ServiceAccount subject.
+func (rc *reconciliation) newRoleRequest(request, name string, subject client.ObjectKey, policies ...any) render.Request {
+	return render.Request{Name: request, Path: "auth/" + authMount + "/role/" + name, Data: map[string]any{
+		"bound_service_account_namespaces": []any{subject.Namespace}, "bound_service_account_names": []any{subject.Name},
+		"audience": rc.audience(), "alias_name_source": "serviceaccount_name",
+		"token_policies": policies, "token_no_default_policy": true, "token_type": "batch", "token_ttl": "60s",
+	}}
+}
+
+func newPolicyRequest(name, text string) render.Request {
+	return render.Request{Name: name + "-policy", Path: "sys/policies/acl/" + name, Data: map[string]any{"policy": text}}
+}
+
+// buildBackupRequests returns the requests that allow backing up the TLS CA and tracking key versions.
+func (rc *reconciliation) buildBackupRequests() []render.Request {
+	requests := []render.Request{
+		{Name: "baokms-ca-mount", Path: "sys/mounts/" + caBackupMount, Data: map[string]any{"type": "kv"}},
+		newPolicyRequest(caBackupMount, caBackupPolicy),
+	}
+	if keys := rc.cluster.Spec.KMSKeys; len(keys) > 0 {
+		requests = append(requests, newPolicyRequest(keysPolicyName, renderKeysPolicy(keys)))
+	}
+	return requests
 }
 
 // buildInitRequests returns all initialization requests in order: controller authentication,
-// administrator authentication and spec.init.requests.
+// administrator authentication and spec.init.requests. A restore replaces the latter two with
+// the role of its Job.
 func (rc *reconciliation) buildInitRequests(ctx context.Context) ([]render.Request, error) {
 	requests, err := rc.buildAuthRequests(ctx)
 	if err != nil {
 		return nil, err
+	}
+	if rc.cluster.Spec.Init.Restore != nil {
+		role := rc.newRoleRequest("baokms-restore-role", render.RoleRestore, client.ObjectKeyFromObject(rc.cluster), restorePolicyName)
+		return append(requests, newPolicyRequest(restorePolicyName, restorePolicy), role), nil
 	}
 	if name := rc.cluster.Spec.Init.AdminCASecretName; name != "" {
 		secret, err := rc.getSecret(ctx, name)

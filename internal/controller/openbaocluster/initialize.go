@@ -24,12 +24,20 @@ func (rc *reconciliation) reconcileInitialization(ctx context.Context) error {
 	isNew := rc.initPhase == initNewCluster
 	rc.requeueSoon()
 	first := render.PodName(rc.cluster, 0)
-	if pvc := rc.observed.pvcs[render.PVCName(first)]; isNew && pvc != nil && pvc.Annotations[AnnotationReplace] != "" {
+	if pvc := rc.observed.pvcs[render.PVCName(first)]; isNew && pvc != nil && isMarkedForReplacement(pvc) {
 		// An administrator requested a retry with an empty volume.
 		rc.resetInitCondition(newInitWait(reasonInitializing, "Restarting initialization with an empty volume."))
+		if rc.isRestoring() {
+			rc.cluster.Status.Restore = &v1alpha1.RestoreStatus{}
+		}
 		return rc.deleteVolumeAndPod(ctx, first)
 	}
-	if isNew && rc.cluster.Spec.Init.Mode == v1alpha1.InitOperator {
+	if rc.isRestoring() {
+		if mustWait, err := rc.reconcileRestorePod(ctx, first); mustWait || err != nil {
+			return err
+		}
+	}
+	if isNew && rc.usesOperatorInit() {
 		return rc.reconcileOperatorInit(ctx, first)
 	}
 	if len(rc.voterPodNames()) == 0 {
@@ -46,6 +54,8 @@ func (rc *reconciliation) reconcileInitialization(ctx context.Context) error {
 		switch {
 		case err != nil:
 			rc.markUnreachable(name, err)
+		case health.Initialized && !health.Sealed && rc.isRestoring():
+			return rc.reconcileRestore(ctx, first, health)
 		case health.Initialized && !health.Sealed:
 			return rc.completeInitialization(ctx, health)
 		case !health.Initialized:

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
@@ -28,10 +29,12 @@ func (rc *reconciliation) reconcileMembership(ctx context.Context, step decide.S
 		if err != nil {
 			return fmt.Errorf("stepping down leader %s: %w", name, err)
 		}
+		rc.recordStepDown(name)
+		rc.steppedDown = true
 	case decide.RemovePeer:
 		// Mark the PVC first, because a removed peer can never rejoin with its old data.
-		if pvc := rc.observed.pvcs[render.PVCName(name)]; pvc != nil && pvc.Annotations[AnnotationReplace] == "" {
-			if err := rc.writer.Annotate(ctx, pvc, AnnotationReplace, "left raft"); err != nil {
+		if pvc := rc.observed.pvcs[render.PVCName(name)]; pvc != nil && !isMarkedForReplacement(pvc) {
+			if err := rc.writer.Annotate(ctx, pvc, AnnotationReplace, "yes"); err != nil {
 				return err
 			}
 		}
@@ -64,6 +67,25 @@ func (rc *reconciliation) deleteVolumeAndPod(ctx context.Context, name string) e
 	return rc.writer.Delete(ctx, pod)
 }
 
+// deletePodsWithoutPVC deletes unscheduled pods whose PVC does not exist, so that the StatefulSet
+// re-creates both. A volume replacement can leave such a pod behind, because an unscheduled pod does
+// not protect its PVC and the StatefulSet controller does not watch PVCs.
+func (rc *reconciliation) deletePodsWithoutPVC(ctx context.Context) error {
+	for name, pod := range rc.observed.pods {
+		if pod.Status.Phase != corev1.PodPending || pod.Spec.NodeName != "" || rc.observed.pvcs[render.PVCName(name)] != nil {
+			continue
+		}
+		err := rc.apiReader.Get(ctx, objectKey(pod.Namespace, render.PVCName(name)), &corev1.PersistentVolumeClaim{})
+		if apierrors.IsNotFound(err) {
+			err = rc.writer.Delete(ctx, pod)
+		}
+		if err != nil {
+			return fmt.Errorf("re-creating the PVC of pod %s: %w", name, err)
+		}
+	}
+	return nil
+}
+
 // nonVoter is the autopilot status of a server that does not vote.
 const nonVoter = "non-voter"
 
@@ -83,13 +105,17 @@ func (rc *reconciliation) setRaftStatus(step decide.Step) {
 		switch {
 		case isUnauthorized(rc.observed.raftErr):
 			rc.markFalse(v1alpha1.ConditionAvailable, reasonControllerUnauthorized,
-				"OpenBao denied the controller's request (%s). See \"The controller is refused\" in docs/openbao.md.",
+				"OpenBao denied the controller's request (%s). See docs/openbao/troubleshoot.md.",
 				formatError(rc.observed.raftErr))
 		case rc.observed.raftErr != nil:
 			rc.markFalse(v1alpha1.ConditionAvailable, reasonNoLeader,
-				"No leader is reachable, and OpenBao cannot accept writes without one: %s.", formatError(rc.observed.raftErr))
+				"No leader is reachable, and OpenBao cannot accept writes without one: %s%s. See docs/openbao/recover-quorum.md.",
+				formatError(rc.observed.raftErr), rc.podProblemSuffix())
 		default:
 			rc.markFalse(v1alpha1.ConditionAvailable, reasonNoLeader, "No node is ready%s.", rc.podProblemSuffix())
+		}
+		if rc.markForeignPod() {
+			return
 		}
 		detail := capitalize(cmp.Or(step.Message, "the Raft membership is unknown"))
 		if u := c.Status.Upgrade; u != nil && u.From != u.To && c.Spec.Snapshots != nil && !rc.isSpecVersionDeployed() {
@@ -117,6 +143,9 @@ func (rc *reconciliation) setRaftStatus(step decide.Step) {
 	}
 	c.Status.Voters, c.Status.Summary = &voters, fmt.Sprintf("%d/%d", voters.Healthy, voters.Desired)
 	rc.markTrue(v1alpha1.ConditionAvailable, reasonHasLeader, "%s is the leader.", raft.Leader)
+	if rc.markForeignPod() {
+		return
+	}
 	switch {
 	case voters.Healthy < voters.Desired:
 		rc.markFalse(v1alpha1.ConditionRaftHealthy, reasonVotersMissing,

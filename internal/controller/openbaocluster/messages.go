@@ -27,6 +27,23 @@ func formatMessage(text string) string {
 	return strings.TrimSuffix(strings.Join(strings.Fields(localAddressPattern.ReplaceAllString(text, "")), " "), ".")
 }
 
+// The API server rejects an Event or a condition with a longer message.
+const (
+	maxEventBytes     = 1024
+	maxConditionBytes = 32768
+)
+
+// abbreviate shortens a message to at most limit bytes. It removes the middle, because a message
+// starts with the cause and ends with the remedy.
+func abbreviate(message string, limit int) string {
+	if len(message) <= limit {
+		return message
+	}
+	const omission = " [...] "
+	kept := (limit - len(omission)) / 2
+	return strings.ToValidUTF8(message[:kept]+omission+message[len(message)-kept:], "")
+}
+
 func capitalize(s string) string {
 	first, size := utf8.DecodeRuneInString(s)
 	return string(unicode.ToUpper(first)) + s[size:]
@@ -39,8 +56,8 @@ func (rc *reconciliation) podProblemSuffix() string {
 			return ": " + reason
 		}
 	}
-	if rc.observed.unreadyReason != "" {
-		return ": " + rc.observed.unreadyReason
+	if reason := rc.diagnoseNodes(); reason != "" {
+		return ": " + reason
 	}
 	for _, set := range []*appsv1.StatefulSet{rc.observed.voters, rc.observed.readReplicas} {
 		if desired := ordinalRange(set).Size; desired > 0 && int(set.Status.Replicas) < desired {
@@ -57,7 +74,7 @@ func (rc *reconciliation) podBlockedReason(pod *corev1.Pod) string {
 	if c := podCondition(pod, corev1.PodScheduled); c.Status == corev1.ConditionFalse {
 		reason = c.Message
 	}
-	for _, c := range pod.Status.ContainerStatuses {
+	for _, c := range slices.Concat(pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses) {
 		if w := c.State.Waiting; reason == "" && w != nil && w.Reason != "ContainerCreating" && w.Reason != "PodInitializing" {
 			reason = w.Reason + ": " + w.Message
 		}

@@ -150,7 +150,6 @@ func TestNullInRequestDataBlocksSelfInit(t *testing.T) {
 	rc.cluster.Status.Initialized = false
 	g.Expect(rc.client.Update(t.Context(), rc.cluster)).To(gomega.Succeed())
 	rc.stubToken()
-	rc.checkJWKS = func(context.Context) error { return nil }
 	g.Expect(rc.runSteps(t.Context())).To(gomega.Succeed())
 	rc.expectCondition(t, v1alpha1.ConditionInitialized, metav1.ConditionFalse, reasonSpecInvalid, "oidc", "data.ttl")
 	g.Expect(rc.exists(t, &appsv1.StatefulSet{ObjectMeta: namedMeta("bao")})).To(gomega.BeFalse())
@@ -259,8 +258,11 @@ func TestWriterLogsChangesWithoutSecretData(t *testing.T) {
 func TestOnlyModifiedPolicyIsRestored(t *testing.T) {
 	g, f := gomega.NewWithT(t), newNodeFixture(t, &v1alpha1.OpenBaoCluster{Spec: v1alpha1.OpenBaoClusterSpec{ReconcilePolicies: true}})
 	ctx, readLog := captureLog(t)
-	// Every policy has the text of the controller policy, so only the snapshot policy differs.
-	writes := f.recordOpenBaoWrites(t, respondWith(fmt.Sprintf(`{"data":{"policy":%q}}`, controllerPolicy)))
+	policies := f.managedPolicies()
+	policies[snapshotPolicyName] = "modified"
+	writes := f.recordOpenBaoWrites(t, func(w http.ResponseWriter, r *http.Request) {
+		fmt.Fprintf(w, `{"data":{"policy":%q}}`, policies[r.URL.Path[len("/v1/sys/policies/acl/"):]])
+	})
 	f.reconcilePolicies(ctx)
 	f.expectCondition(t, v1alpha1.ConditionPoliciesReady, metav1.ConditionTrue, reasonPoliciesVerified)
 	g.Expect(writes()).To(gomega.HaveLen(1))

@@ -11,15 +11,21 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
+	"github.com/baokms/baokms/api/v1alpha1"
 	"github.com/baokms/baokms/internal/controller/openbaocluster/decide"
 	"github.com/baokms/baokms/internal/controller/openbaocluster/render"
 )
 
-// AnnotationReplace with any non-empty value on a data PVC declares that the volume's data is
+// AnnotationReplace with the value "yes" on a data PVC declares that the volume's data is
 // lost or disposable. The controller deletes the volume, and the node restarts with an empty one.
 const AnnotationReplace = "kms.baokms.io/replace"
+
+func isMarkedForReplacement(pvc *corev1.PersistentVolumeClaim) bool {
+	return pvc.Annotations[AnnotationReplace] == "yes"
+}
 
 // raftDetectionDelay is how long the leader may take to detect that a node stopped or restarted.
 // spec.autopilot.lastContactThreshold applies instead if it is longer.
@@ -30,13 +36,13 @@ type observedState struct {
 	voters, readReplicas *appsv1.StatefulSet // nil if the StatefulSet does not exist
 	pods                 map[string]*corev1.Pod
 	pvcs                 map[string]*corev1.PersistentVolumeClaim
-	// raft is nil if no leader responded. raftErr is the error of the last attempt, if any.
+	// raft is nil if no leader responded. raftErr is the error of the first attempt, if any.
 	raft    *api.AutopilotState
 	raftErr error
-	// clusterID is the ID that OpenBao reported, if any. Restoring a snapshot can change it.
+	// health holds the result of sys/health for each running pod.
+	health map[string]*healthResult
+	// clusterID is the ID that members must report. Restoring a snapshot can change it.
 	clusterID string
-	// unreadyReason explains why a running pod is not ready. It is empty if no cause is known.
-	unreadyReason string
 	// dependentNodes and dependentNodesKnown are the results of detectCircularDependency.
 	dependentNodes      []string
 	dependentNodesKnown bool
@@ -49,6 +55,11 @@ func (rc *reconciliation) observe(ctx context.Context) error {
 	if !rc.cluster.Status.Initialized {
 		reader = rc.apiReader
 	}
+	rc.observed.dependentNodes, rc.observed.dependentNodesKnown = rc.detectCircularDependency(ctx)
+	return rc.observeWorkloads(ctx, reader)
+}
+
+func (rc *reconciliation) observeWorkloads(ctx context.Context, reader client.Reader) error {
 	targets := map[string]**appsv1.StatefulSet{
 		render.VotersName(rc.cluster):       &rc.observed.voters,
 		render.ReadReplicasName(rc.cluster): &rc.observed.readReplicas,
@@ -81,7 +92,6 @@ func (rc *reconciliation) observe(ctx context.Context) error {
 			rc.observed.pvcs[pvc.Name] = &pvcs.Items[i]
 		}
 	}
-	rc.observed.dependentNodes, rc.observed.dependentNodesKnown = rc.detectCircularDependency(ctx)
 	return nil
 }
 
@@ -103,52 +113,6 @@ func (rc *reconciliation) getSecret(ctx context.Context, name string) (*corev1.S
 	return s, err
 }
 
-// observeRaft queries the ready voters in order until one returns the leader's autopilot state.
-func (rc *reconciliation) observeRaft(ctx context.Context) {
-	for _, name := range rc.voterPodNames() {
-		if !isPodReady(rc.observed.pods[name]) {
-			continue
-		}
-		node, err := rc.newAuthenticatedClient(ctx, name)
-		if err == nil {
-			rc.observed.raft, err = node.Sys().RaftAutopilotStateWithContext(ctx)
-		}
-		if rc.observed.raftErr = err; err == nil && rc.observed.raft != nil {
-			if health, err := node.Sys().HealthWithContext(ctx); err == nil {
-				rc.observed.clusterID = health.ClusterID
-			}
-			return
-		}
-		if isUnauthorized(err) {
-			return
-		}
-	}
-}
-
-// diagnoseUnreadyPods queries sys/health to explain why a running pod is not ready, which the pod
-// status does not show. It returns an empty string if it finds no cause.
-func (rc *reconciliation) diagnoseUnreadyPods(ctx context.Context) string {
-	reason := ""
-	for _, name := range rc.voterPodNames() {
-		if pod := rc.observed.pods[name]; isPodReady(pod) || pod.Status.Phase != corev1.PodRunning {
-			continue
-		}
-		node, err := rc.newClient(name, time.Second)
-		if err != nil {
-			continue
-		}
-		switch health, err := node.Sys().HealthWithContext(ctx); {
-		case err != nil:
-		case health.Initialized && health.Sealed:
-			return name + " is sealed; if this persists, check its log for auto-unseal (spec.seal) errors"
-		case !health.Initialized && rc.observed.raft == nil:
-			reason = name + " has an empty volume and no leader to join; if all volumes are empty, look for the " +
-				"previous ones with `kubectl get pv`, or restore a snapshot"
-		}
-	}
-	return reason
-}
-
 // voterPodNames returns the sorted names of the observed voter pods.
 func (rc *reconciliation) voterPodNames() []string {
 	var names []string
@@ -164,6 +128,11 @@ func (rc *reconciliation) voterPodNames() []string {
 // membershipState converts the observed state to the input of decide.Next.
 func (rc *reconciliation) membershipState() decide.State {
 	s := decide.State{Desired: rc.desiredVoters(), Current: ordinalRange(rc.observed.voters), HasLeader: rc.observed.raft != nil}
+	s.Blocked, s.Unproven = rc.restartsBlocked, rc.revisions.isUnproven()
+	s.Rejected = s.Unproven && rc.hasLeaderTransferFailed()
+	s.DesiredReadReplicas = int(rc.cluster.Spec.ReadReplicas.Replicas)
+	available := findCondition(rc.cluster.Status.Conditions, v1alpha1.ConditionAvailable)
+	s.ElectionStalled = available.Status == metav1.ConditionFalse && rc.now().Sub(available.LastTransitionTime.Time) > recoveryGracePeriod
 	voters, replicas := map[int]*decide.Node{}, map[int]*decide.Node{}
 	node := func(name string) (*decide.Node, *appsv1.StatefulSet) {
 		nodes, set := voters, rc.observed.voters
@@ -180,15 +149,15 @@ func (rc *reconciliation) membershipState() decide.State {
 		n, set := node(name)
 		pvc := rc.observed.pvcs[render.PVCName(name)]
 		n.HasPod, n.Ready, n.Terminating = true, isPodReady(pod), !pod.DeletionTimestamp.IsZero()
-		readyFor := rc.now().Sub(podCondition(pod, corev1.PodReady).LastTransitionTime.Time)
-		n.Stable = n.Ready && readyFor > max(raftDetectionDelay, rc.cluster.Spec.Autopilot.LastContactThreshold.Duration)
-		n.Outdated = isStatusCurrent(set) && pod.Labels[appsv1.ControllerRevisionHashLabelKey] != set.Status.UpdateRevision ||
-			pvc != nil && rc.needsRestartForResize(pvc, pod)
+		n.Stable, n.Starting = rc.isPodStable(pod), rc.isPodStarting(pod)
+		n.Updated, n.LastGood = rc.revisions.isUpdated(pod.ObjectMeta), rc.revisions.isLastGood(pod.ObjectMeta)
+		n.Unverified = n.Updated && rc.isVersionUnverified(pod)
+		n.Outdated = rc.revisions.isOutdated(pod, set) || pvc != nil && rc.needsRestartForResize(pvc, pod)
 	}
 	for name, pvc := range rc.observed.pvcs {
 		if rc.isPVCPresent(pvc) {
 			n, _ := node(name[len(render.PVCName("")):])
-			n.HasVolume, n.Replace = true, pvc.Annotations[AnnotationReplace] != ""
+			n.HasVolume, n.Replace = true, isMarkedForReplacement(pvc)
 		}
 	}
 	if raft := rc.observed.raft; raft != nil {
@@ -214,7 +183,7 @@ func (rc *reconciliation) isPVCPresent(pvc *corev1.PersistentVolumeClaim) bool {
 		return true
 	}
 	pod := rc.observed.pods[pvc.Name[len(render.PVCName("")):]]
-	return pvc.Annotations[AnnotationReplace] != "" && pod != nil &&
+	return isMarkedForReplacement(pvc) && pod != nil &&
 		(pod.DeletionTimestamp.IsZero() || rc.now().After(pod.DeletionTimestamp.Time))
 }
 
@@ -222,6 +191,20 @@ func (rc *reconciliation) isPVCPresent(pvc *corev1.PersistentVolumeClaim) bool {
 // then does status.updateRevision identify the outdated pods.
 func isStatusCurrent(set *appsv1.StatefulSet) bool {
 	return set != nil && set.Status.ObservedGeneration == set.Generation && set.Status.UpdateRevision != ""
+}
+
+// isPodStable reports whether a pod has been ready long enough for its Raft health to be current.
+func (rc *reconciliation) isPodStable(pod *corev1.Pod) bool {
+	readyFor := rc.now().Sub(podCondition(pod, corev1.PodReady).LastTransitionTime.Time)
+	return isPodReady(pod) && readyFor > max(raftDetectionDelay, rc.cluster.Spec.Autopilot.LastContactThreshold.Duration)
+}
+
+func (rc *reconciliation) isPodStarting(pod *corev1.Pod) bool {
+	since := podCondition(pod, corev1.PodReady).LastTransitionTime
+	if since.IsZero() {
+		since = pod.CreationTimestamp
+	}
+	return !isPodReady(pod) && rc.now().Sub(since.Time) < recoveryGracePeriod
 }
 
 func isPodReady(pod *corev1.Pod) bool {

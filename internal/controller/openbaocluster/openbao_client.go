@@ -4,8 +4,6 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/base64"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -90,25 +88,6 @@ func (s *tokenSource) token(ctx context.Context, audience string, now time.Time)
 	return request.Status.Token, nil
 }
 
-// parseIssuer returns the iss claim of a JWT without verifying the signature.
-func parseIssuer(token string) (string, error) {
-	var claims struct {
-		Issuer string `json:"iss"`
-	}
-	parts := strings.Split(token, ".")
-	if len(parts) != 3 {
-		return "", errors.New("the ServiceAccount token is not a JWT")
-	}
-	payload, err := base64.RawURLEncoding.DecodeString(parts[1])
-	if err == nil {
-		err = json.Unmarshal(payload, &claims)
-	}
-	if err != nil || claims.Issuer == "" {
-		return "", errors.New("the ServiceAccount token has no issuer claim")
-	}
-	return claims.Issuer, nil
-}
-
 // audience returns the token audience, which is unique to the cluster.
 func (rc *reconciliation) audience() string {
 	return "openbao/" + rc.cluster.Namespace + "/" + rc.cluster.Name
@@ -134,6 +113,9 @@ func (rc *reconciliation) newClient(pod string, timeout time.Duration) (*api.Cli
 // newAuthenticatedClient returns a client for one pod that uses inline authentication: every
 // request carries the JWT, and OpenBao stores no token.
 func (rc *reconciliation) newAuthenticatedClient(ctx context.Context, pod string) (*api.Client, error) {
+	if err := rc.verifyIdentity(pod); err != nil {
+		return nil, err
+	}
 	node, err := rc.newClient(pod, requestTimeout)
 	if err != nil {
 		return nil, err
@@ -149,6 +131,9 @@ func (rc *reconciliation) newAuthenticatedClient(ctx context.Context, pod string
 // authentication, so stepDown logs in for a batch token, which expires after a minute and is never
 // stored.
 func (rc *reconciliation) stepDown(ctx context.Context, pod string) error {
+	if err := rc.verifyIdentity(pod); err != nil {
+		return err
+	}
 	node, err := rc.newClient(pod, requestTimeout)
 	if err != nil {
 		return err

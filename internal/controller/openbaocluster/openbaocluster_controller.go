@@ -5,15 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/client-go/discovery"
-	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/events"
 	"k8s.io/client-go/util/workqueue"
 	"sigs.k8s.io/controller-runtime/pkg/builder"
@@ -37,6 +34,9 @@ const (
 	// pollInterval is the requeue interval during changes inside OpenBao, which cause no watch
 	// events.
 	pollInterval = 2 * time.Second
+	// workers is the number of clusters that are reconciled concurrently, so that the timeouts of an
+	// unreachable cluster do not delay the others.
+	workers = 4
 )
 
 // Reconciler reconciles OpenBaoClusters. Set Options, then call SetupWithManager, which initializes
@@ -53,10 +53,6 @@ type Reconciler struct {
 	tokenSource tokenSource
 	// dial opens connections to OpenBao pods.
 	dial func(ctx context.Context, network, address string) (net.Conn, error)
-	// clusterCA is the PEM bundle that verifies the API server's certificate.
-	clusterCA string
-	// checkJWKS fetches the API server's JWKS anonymously, as OpenBao does.
-	checkJWKS func(context.Context) error
 	// managerImage returns the container image of bao-kms-manager.
 	managerImage func(context.Context) (string, error)
 }
@@ -65,13 +61,6 @@ type Reconciler struct {
 // Kubernetes types and v1alpha1.
 func (r *Reconciler) SetupWithManager(mgr manager.Manager) error {
 	config := mgr.GetConfig()
-	ca := config.CAData
-	if len(ca) == 0 && config.CAFile != "" {
-		var err error
-		if ca, err = os.ReadFile(config.CAFile); err != nil {
-			return fmt.Errorf("reading the API server's CA: %w", err)
-		}
-	}
 	// KMSNodeReports use a separate cache, so that a failure to list them does not block startup.
 	reports, err := cache.New(config, cache.Options{
 		HTTPClient:       mgr.GetHTTPClient(),
@@ -85,10 +74,6 @@ func (r *Reconciler) SetupWithManager(mgr manager.Manager) error {
 	if err := mgr.Add(reports); err != nil {
 		return err
 	}
-	anonymous, err := discovery.NewDiscoveryClientForConfig(rest.AnonymousClientConfig(config))
-	if err != nil {
-		return err
-	}
 
 	r.client = mgr.GetClient()
 	r.apiReader = mgr.GetAPIReader()
@@ -96,20 +81,23 @@ func (r *Reconciler) SetupWithManager(mgr manager.Manager) error {
 	r.recorder = mgr.GetEventRecorder(apply.FieldOwner)
 	r.now = time.Now
 	r.tokenSource.client = r.client
-	r.clusterCA = string(ca)
 	r.dial = (&net.Dialer{Timeout: requestTimeout}).DialContext
 	r.managerImage = func(ctx context.Context) (string, error) { return lookupManagerImage(ctx, r.apiReader, r.Options) }
-	r.checkJWKS = func(ctx context.Context) error { return anonymous.RESTClient().Get().AbsPath(jwksPath).Do(ctx).Error() }
 
 	b := builder.ControllerManagedBy(mgr).Named("openbao").For(&v1alpha1.OpenBaoCluster{}).WithOptions(controller.Options{
-		RateLimiter: workqueue.NewTypedItemExponentialFailureRateLimiter[reconcile.Request](pollInterval/4, resyncInterval),
+		MaxConcurrentReconciles: workers,
+		RateLimiter:             workqueue.NewTypedItemExponentialFailureRateLimiter[reconcile.Request](pollInterval/4, resyncInterval),
 	})
 	for _, objectType := range watchedTypes() {
 		b = b.Watches(objectType, handler.EnqueueRequestsFromMapFunc(func(_ context.Context, o client.Object) []reconcile.Request {
 			return []reconcile.Request{{NamespacedName: objectKey(o.GetNamespace(), o.GetLabels()[render.LabelCluster])}}
 		}))
 	}
-	return b.Complete(r)
+	raftChanges, err := addRaftMonitor(mgr, r)
+	if err != nil {
+		return err
+	}
+	return b.WatchesRawSource(raftChanges).Complete(r)
 }
 
 // reconciliation holds the state of one Reconcile call. The steps modify cluster.Status in memory,
@@ -125,21 +113,26 @@ type reconciliation struct {
 	// fallbackTLSSecret names the Secret that new pods mount while the one in the spec is unusable.
 	// reconcileTLS sets it.
 	fallbackTLSSecret string
+	// seal is set by reconcileSealConfig. It is nil if a new pod might not unseal.
+	seal *validatedSeal
 	// initPhase is set by reconcileInitPlan and selects the behavior of reconcileInitialization.
 	initPhase initPhase
 	// upgradeBlocked is set by reconcileUpgrade if the version in the spec cannot be rolled out.
 	upgradeBlocked error
+	// revisions is set by reconcileRevisions.
+	revisions revisions
+	// steppedDown defers the steps that need a leader, which would fail during the election.
+	steppedDown bool
+	// converged is set by reconcileWorkloads if no node needs to change.
+	converged bool
+	// restartsBlocked is the cause that was passed to blockRestarts, if any.
+	restartsBlocked string
 	// requeueAfter is the delay until the next reconciliation.
 	requeueAfter time.Duration
 }
 
-// Reconcile moves one OpenBaoCluster a step toward its spec and updates its status.
-func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
-	c := &v1alpha1.OpenBaoCluster{}
-	if err := r.client.Get(ctx, req.NamespacedName, c); err != nil {
-		return reconcile.Result{}, client.IgnoreNotFound(err)
-	}
-	rc := &reconciliation{Reconciler: r, cluster: c, requeueAfter: resyncInterval, writer: &apply.Writer{
+func (r *Reconciler) newReconciliation(c *v1alpha1.OpenBaoCluster) *reconciliation {
+	return &reconciliation{Reconciler: r, cluster: c, requeueAfter: resyncInterval, writer: &apply.Writer{
 		Client: r.client, APIReader: r.apiReader, LabelKey: render.LabelCluster, LabelValue: c.Name,
 		Owner: metav1.OwnerReference{
 			APIVersion: v1alpha1.GroupVersion.String(),
@@ -149,6 +142,15 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 			Controller: new(true),
 		},
 	}}
+}
+
+// Reconcile moves one OpenBaoCluster a step toward its spec and updates its status.
+func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
+	c := &v1alpha1.OpenBaoCluster{}
+	if err := r.client.Get(ctx, req.NamespacedName, c); err != nil {
+		return reconcile.Result{}, client.IgnoreNotFound(err)
+	}
+	rc := r.newReconciliation(c)
 	if !c.DeletionTimestamp.IsZero() {
 		if done, err := rc.reconcileDelete(ctx); done || err != nil {
 			return reconcile.Result{RequeueAfter: pollInterval}, err
@@ -175,14 +177,13 @@ func (rc *reconciliation) runSteps(ctx context.Context) error {
 	if rc.cluster.Spec.Paused {
 		return rc.reconcilePaused(ctx)
 	}
-	if !rc.cluster.Status.Initialized && rc.observed.voters == nil {
+	if !rc.cluster.Status.Initialized {
 		blocker, err := rc.checkPrerequisites(ctx)
 		if err != nil {
 			return err
 		}
 		if blocker != nil {
-			rc.resetInitCondition(blocker)
-			return nil
+			return rc.reportInitBlocker(ctx, blocker)
 		}
 	}
 	if err := rc.reconcileFinalizer(ctx, rc.cluster.Spec.DeletionPolicy == v1alpha1.DeletionDeleteVolumes); err != nil {
@@ -193,16 +194,20 @@ func (rc *reconciliation) runSteps(ctx context.Context) error {
 	if rc.tlsData == nil && rc.observed.voters == nil {
 		return errors.Join(errs...) // Pods cannot start without a certificate.
 	}
+	errs = append(errs, rc.reconcileRestartSafety(ctx))
 	errs = append(errs, rc.reconcileWorkloads(ctx))
 	errs = append(errs, rc.reconcileStorage(ctx))
 	if !rc.cluster.Status.Initialized {
 		errs = append(errs, rc.reconcileInitialization(ctx))
 	}
 	// The previous step may have just completed initialization.
-	if rc.cluster.Status.Initialized {
+	if rc.cluster.Status.Initialized && !rc.steppedDown {
 		errs = append(errs, rc.reconcileAutopilot(ctx))
-		errs = append(errs, rc.reconcileSnapshots(ctx))
 		rc.reconcilePolicies(ctx)
+		errs = append(errs, rc.reconcileBackups(ctx))
+		errs = append(errs, rc.reconcileRestoreDrills(ctx))
+		errs = append(errs, rc.reconcileSeal(ctx))
+		errs = append(errs, rc.reconcilePrerequisites(ctx))
 	}
 	return errors.Join(errs...)
 }
@@ -216,8 +221,9 @@ func (rc *reconciliation) reconcilePaused(ctx context.Context) error {
 		return err
 	}
 	rc.observeRaft(ctx)
+	rc.cluster.Status.Members = rc.observedMembers()
 	rc.setRaftStatus(decide.Step{Converged: true}) // No change is planned while the cluster is paused.
-	return nil
+	return errors.Join(rc.reconcileSealConfig(ctx), rc.reconcilePrerequisites(ctx), rc.reconcileBackups(ctx))
 }
 
 // requeueSoon schedules the next reconciliation within pollInterval.
@@ -255,11 +261,20 @@ func (rc *reconciliation) emitConditionEvents(before, after []metav1.Condition) 
 		if !changed || initiallyHealthy || c.Type == v1alpha1.ConditionReady || c.Reason == reasonPending {
 			continue
 		}
-		eventType := corev1.EventTypeNormal
-		if c.Status == metav1.ConditionTrue && c.Type == v1alpha1.ConditionDegraded ||
-			c.Status != metav1.ConditionTrue && previous.Status == metav1.ConditionTrue {
-			eventType = corev1.EventTypeWarning
-		}
-		rc.recorder.Eventf(rc.cluster, nil, eventType, c.Reason, c.Type, "%s", c.Message)
+		rc.recorder.Eventf(rc.cluster, nil, conditionEventType(previous, c), c.Reason, c.Type, "%s", abbreviate(c.Message, maxEventBytes))
 	}
+}
+
+// conditionEventType returns Warning for a regression or a problem that needs manual intervention.
+func conditionEventType(previous, current metav1.Condition) string {
+	inProgress := current.Reason == reasonProgressing || current.Reason == reasonSealKeyRotating || current.Reason == reasonDrillPending
+	unplanned := previous.Status == metav1.ConditionTrue && !inProgress
+	warning := current.Status != metav1.ConditionTrue && (unplanned || requiresIntervention[current.Reason])
+	if current.Type == v1alpha1.ConditionDegraded {
+		warning = current.Status == metav1.ConditionTrue
+	}
+	if warning {
+		return corev1.EventTypeWarning
+	}
+	return corev1.EventTypeNormal
 }

@@ -106,11 +106,12 @@ func TestEachSnapshotRequestCreatesOneJob(t *testing.T) {
 func TestSnapshotJobThatCannotStartIsReported(t *testing.T) {
 	c := &v1alpha1.OpenBaoCluster{}
 	c.Spec.Snapshots = &v1alpha1.Snapshots{ClaimName: "misspelled"}
-	job := &batchv1.Job{ObjectMeta: metav1.ObjectMeta{
-		Name:              "bao-snapshot-1",
-		CreationTimestamp: metav1.NewTime(time.Now().Add(-time.Minute)),
-	}}
-	rc := newTestReconciliation(t, c, job)
+	rc := newTestReconciliation(t, c)
+	job := render.SnapshotJob(c, "1", "manager", rc.audience())
+	job.CreationTimestamp = metav1.NewTime(time.Now().Add(-time.Minute))
+	if err := rc.client.Create(t.Context(), job); err != nil {
+		t.Fatal(err)
+	}
 	const pvcMissing = `persistentvolumeclaim "misspelled" not found.`
 	for _, step := range []struct {
 		schedulerMessage string
@@ -148,7 +149,7 @@ func TestFutureTimestampDoesNotDelayPolicyVerification(t *testing.T) {
 	for ahead, want := range map[time.Duration]bool{0: false, 24 * time.Hour: true} {
 		c := &v1alpha1.OpenBaoCluster{Spec: v1alpha1.OpenBaoClusterSpec{ReconcilePolicies: true}}
 		rc := newTestReconciliation(t, c)
-		rc.stubToken()
+		rc.recordOpenBaoWrites(t, respondWith(`{"data":{"policy":""}}`))
 		rc.observed.raft = &api.AutopilotState{Leader: "bao-0"}
 		c.Status.Policies = &v1alpha1.PoliciesStatus{
 			Revision:     digest(renderApprovalPolicy(rc.managedPolicies())),
@@ -355,33 +356,6 @@ func TestOwnershipConflictKeepsInitializedClusterAvailable(t *testing.T) {
 	rc.summarizeStatus(err)
 	rc.expectCondition(t, v1alpha1.ConditionAvailable, metav1.ConditionTrue, reasonHasLeader, "bao-0")
 	rc.expectCondition(t, v1alpha1.ConditionDegraded, metav1.ConditionTrue, reasonFailed, "Service bao")
-}
-
-// A manually restored PVC without the cluster label is adopted even if the other PVCs have the
-// label.
-func TestRestoredPVCIsLabeled(t *testing.T) {
-	pvc := func(name string) *corev1.PersistentVolumeClaim {
-		return &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Name: name}}
-	}
-	rc := newTestReconciliation(t, &v1alpha1.OpenBaoCluster{}, pvc("data-bao-0"),
-		&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "bao-0"}}, &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "bao-1"}})
-	restored := pvc("data-bao-1")
-	restored.Namespace = "keys"
-	if err := rc.client.Create(t.Context(), restored); err != nil {
-		t.Fatal(err)
-	}
-	if err := rc.observe(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := rc.reconcileInitPlan(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	if err := rc.observe(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	if len(rc.observed.pvcs) != 2 {
-		t.Errorf("observed %d PVCs, want 2", len(rc.observed.pvcs))
-	}
 }
 
 // Raft reports a stopped node as healthy until lastContactThreshold elapses. Before that, the

@@ -19,6 +19,12 @@ import (
 // response, which also loses the root token.
 const annotationInitRequested = "kms.baokms.io/init-asked"
 
+// usesOperatorInit reports whether the controller calls sys/init. A restore always uses
+// self-initialization, because the backup would invalidate the root token.
+func (rc *reconciliation) usesOperatorInit() bool {
+	return rc.cluster.Spec.Init.Mode == v1alpha1.InitOperator && rc.cluster.Spec.Init.Restore == nil
+}
+
 // reconcileOperatorInit initializes a cluster in Operator mode by calling sys/init on its only pod.
 // The root token is stored in a Secret and never appears in errors or logs.
 func (rc *reconciliation) reconcileOperatorInit(ctx context.Context, pod string) error {

@@ -38,9 +38,12 @@ const approvalRule = `path %s {
 `
 
 // managedPolicies returns the text of each managed policy by name: the controller's policy, which
-// covers both upgrade strategies, the snapshot policy and one provider policy per KMS key.
+// covers both upgrade strategies, the backup policies and one provider policy per KMS key.
 func (rc *reconciliation) managedPolicies() map[string]string {
-	policies := map[string]string{authMount: controllerPolicy, snapshotPolicyName: snapshotPolicy}
+	policies := map[string]string{authMount: controllerPolicy, snapshotPolicyName: snapshotPolicy, caBackupMount: caBackupPolicy}
+	if keys := rc.cluster.Spec.KMSKeys; len(keys) > 0 {
+		policies[keysPolicyName] = renderKeysPolicy(keys)
+	}
 	for _, key := range rc.cluster.Spec.KMSKeys {
 		policies[key.MountPath+"/"+key.KeyName] = policy.Render(key.MountPath, key.KeyName)
 	}
@@ -67,8 +70,9 @@ func (rc *reconciliation) reconcilePolicies(ctx context.Context) {
 		rc.removeCondition(v1alpha1.ConditionPoliciesReady)
 		return
 	}
-	if rc.observed.raft == nil {
-		return // The Available condition reports the missing leader.
+	node := rc.newPolicyClient(ctx)
+	if node == nil {
+		return // The Available condition reports the cause.
 	}
 	desired := rc.managedPolicies()
 	revision := digest(renderApprovalPolicy(desired))
@@ -77,8 +81,10 @@ func (rc *reconciliation) reconcilePolicies(ctx context.Context) {
 		s = *c.Status.Policies
 	}
 	due := time.Time{}
+	loginFailed := findCondition(c.Status.Conditions, v1alpha1.ConditionPoliciesReady).Reason == reasonControllerUnauthorized
 	switch {
 	case s.Revision != revision: // The desired policies changed, so verify them immediately.
+	case loginFailed && rc.observed.raft != nil: // Reading the Raft state proved that the login works again.
 	case s.RetryAfter != nil:
 		due = s.RetryAfter.Time
 	case s.LastVerified != nil:
@@ -88,42 +94,79 @@ func (rc *reconciliation) reconcilePolicies(ctx context.Context) {
 		rc.requeueAfter = min(rc.requeueAfter, wait)
 		return
 	}
-	observed, err := rc.restorePolicies(ctx, desired)
+	observed, err := restorePolicies(ctx, node, desired)
 	s = v1alpha1.PoliciesStatus{Revision: revision, Observed: observed, LastVerified: s.LastVerified}
 	if err == nil {
 		s.LastVerified = &metav1.Time{Time: rc.now()}
 		rc.markTrue(v1alpha1.ConditionPoliciesReady, reasonPoliciesVerified, "All %d managed policies match the approved text.", len(desired))
 	} else {
-		retryDelay, reason := policyRetryInterval, reasonPoliciesNotVerified
-		message := formatError(err) + ". The controller will retry"
-		if isPermanentError(err) {
-			retryDelay = policyVerifyInterval
-		}
-		if isUnauthorized(err) {
-			reason = reasonApprovalMissing
-			message = fmt.Sprintf("%s. An administrator must review approval.hcl. To approve: kubectl -n %s get "+
-				"configmap %s-config -o jsonpath='{.data.approval\\.hcl}' | bao policy write %s -",
-				formatError(err), c.Namespace, c.Name, approvalPolicyName)
-		}
-		s.RetryAfter = &metav1.Time{Time: rc.now().Add(retryDelay)}
-		rc.markFalse(v1alpha1.ConditionPoliciesReady, reason, "%s.", message)
+		s.RetryAfter = &metav1.Time{Time: rc.now().Add(policyRetryDelay(err))}
+		rc.markPolicyFailure(err)
 	}
 	c.Status.Policies = &s
 }
 
-// restorePolicies writes every policy that is missing or modified. An error for one policy does not
-// prevent the others from being restored.
-func (rc *reconciliation) restorePolicies(ctx context.Context, desired map[string]string) ([]v1alpha1.ObservedPolicy, error) {
-	leader, err := rc.newAuthenticatedClient(ctx, rc.observed.raft.Leader)
-	if err != nil {
-		return nil, err
+// newPolicyClient returns a client for the leader or, if the leader is unknown, for a ready voter,
+// which forwards writes. Finding the leader requires one of the policies that may need restoring. It
+// returns nil while OpenBao is unavailable.
+func (rc *reconciliation) newPolicyClient(ctx context.Context) *api.Client {
+	if rc.observed.raft == nil && rc.observed.health == nil { // An earlier step failed before it observed OpenBao.
+		rc.observeRaft(ctx)
 	}
+	var pods []string
+	switch {
+	case rc.observed.raft != nil:
+		pods = []string{rc.observed.raft.Leader}
+	case isPermanentError(rc.observed.raftErr):
+		pods = rc.readyVotersActiveFirst()
+	}
+	for _, pod := range pods {
+		if node, err := rc.newAuthenticatedClient(ctx, pod); err == nil {
+			return node
+		}
+	}
+	return nil
+}
+
+func (rc *reconciliation) markPolicyFailure(err error) {
+	switch {
+	case errors.Is(err, errLoginFailed) && isPermanentError(err):
+		rc.markFalse(v1alpha1.ConditionPoliciesReady, reasonControllerUnauthorized,
+			"The policies cannot be verified: %s. See docs/openbao/troubleshoot.md.", formatError(err))
+	case isUnauthorized(err):
+		rc.markFalse(v1alpha1.ConditionPoliciesReady, reasonApprovalMissing,
+			"%s. An administrator must review approval.hcl. To approve: kubectl -n %s get "+
+				"configmap %s-config -o jsonpath='{.data.approval\\.hcl}' | bao policy write %s -.",
+			formatError(err), rc.cluster.Namespace, rc.cluster.Name, approvalPolicyName)
+	default:
+		rc.markFalse(v1alpha1.ConditionPoliciesReady, reasonPoliciesNotVerified, "%s. The controller will retry.", formatError(err))
+	}
+}
+
+func policyRetryDelay(err error) time.Duration {
+	if isPermanentError(err) {
+		return policyVerifyInterval
+	}
+	return policyRetryInterval
+}
+
+var errLoginFailed = errors.New("the controller's login failed")
+
+// restorePolicies writes every policy that is missing or modified. An error for one policy does not
+// prevent the others from being restored, unless it wraps errLoginFailed.
+func restorePolicies(ctx context.Context, node *api.Client, desired map[string]string) ([]v1alpha1.ObservedPolicy, error) {
+	// A rejected login and a denied request have the same status code.
+	loginFailed := false
+	node = node.WithResponseCallbacks(func(r *api.Response) { loginFailed = r.Header.Get("X-Vault-Inline-Auth-Failed") == "true" })
 	var observed []v1alpha1.ObservedPolicy
 	var errs []error
 	for _, name := range slices.Sorted(maps.Keys(desired)) {
-		text, err := leader.Sys().GetPolicyWithContext(ctx, name)
+		text, err := node.Sys().GetPolicyWithContext(ctx, name)
+		if err != nil && loginFailed {
+			return nil, fmt.Errorf("%w: %w", errLoginFailed, err)
+		}
 		if err == nil && text != desired[name] {
-			if err = leader.Sys().PutPolicyWithContext(ctx, name, desired[name]); err == nil {
+			if err = node.Sys().PutPolicyWithContext(ctx, name, desired[name]); err == nil {
 				log.FromContext(ctx).Info("Restored OpenBao policy", "policy", name, "wasMissing", text == "", "digest", digest(desired[name]))
 			}
 		}

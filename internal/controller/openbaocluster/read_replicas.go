@@ -20,7 +20,7 @@ func (rc *reconciliation) reconcileReadReplicaRemoval(ctx context.Context) error
 	}
 	for name, pvc := range rc.observed.pvcs {
 		pod := name[len(render.PVCName("")):]
-		replace := pvc.Annotations[AnnotationReplace] != "" && rc.readReplicaOrdinal(pod) >= 0
+		replace := isMarkedForReplacement(pvc) && rc.readReplicaOrdinal(pod) >= 0
 		if rc.isPVCPresent(pvc) && (rc.isScaledDownReplica(pod) || replace) {
 			rc.requeueSoon()
 			if err := rc.deleteVolumeAndPod(ctx, pod); err != nil {

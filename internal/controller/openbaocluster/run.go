@@ -12,6 +12,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
+	networkingv1 "k8s.io/api/networking/v1"
 	policyv1 "k8s.io/api/policy/v1"
 	"k8s.io/apimachinery/pkg/fields"
 	"k8s.io/apimachinery/pkg/labels"
@@ -44,7 +45,20 @@ type Options struct {
 // label are cached and watched.
 func watchedTypes() []client.Object {
 	return []client.Object{&appsv1.StatefulSet{}, &corev1.Pod{}, &corev1.PersistentVolumeClaim{}, &corev1.ConfigMap{},
-		&batchv1.CronJob{}, &batchv1.Job{}, &corev1.Secret{}, &corev1.Service{}, &corev1.ServiceAccount{}, &policyv1.PodDisruptionBudget{}}
+		&batchv1.CronJob{}, &batchv1.Job{}, &corev1.Secret{}, &corev1.Service{}, &corev1.ServiceAccount{}, &policyv1.PodDisruptionBudget{},
+		&networkingv1.NetworkPolicy{}}
+}
+
+// stripFieldSets reduces the size of a cached object. It keeps the managers and operations in
+// managedFields, which package apply reads.
+func stripFieldSets(cached any) (any, error) {
+	if object, ok := cached.(client.Object); ok {
+		entries := object.GetManagedFields()
+		for i := range entries {
+			entries[i].FieldsV1 = nil
+		}
+	}
+	return cached, nil
 }
 
 // Run runs the controller until ctx is canceled. It returns an error if the controller fails to
@@ -66,7 +80,7 @@ func Run(ctx context.Context, config *rest.Config, o Options) error {
 		cacheOptions.DefaultNamespaces[namespace] = cache.Config{}
 	}
 	for _, objectType := range watchedTypes() {
-		cacheOptions.ByObject[objectType] = cache.ByObject{Label: labels.NewSelector().Add(*hasClusterLabel)}
+		cacheOptions.ByObject[objectType] = cache.ByObject{Label: labels.NewSelector().Add(*hasClusterLabel), Transform: stripFieldSets}
 	}
 	m, err := process.NewManager(config, o.Options, process.Component{LeaseName: LeaseName, Scheme: scheme, Cache: cacheOptions})
 	if err != nil {
@@ -82,7 +96,7 @@ func Run(ctx context.Context, config *rest.Config, o Options) error {
 		select {
 		case <-m.Elected():
 			if !m.GetCache().WaitForCacheSync(req.Context()) {
-				return errors.New("the cache has not synced; if this persists, check the log and verify that config/crd and " +
+				return errors.New("the cache has not synced; if this persists, check the log and verify that config/openbao-base and " +
 					"config/openbao are applied")
 			}
 		default:
@@ -92,7 +106,7 @@ func Run(ctx context.Context, config *rest.Config, o Options) error {
 		return fmt.Errorf("adding the readiness check: %w", err)
 	}
 	if err := m.Start(ctx); err != nil {
-		return fmt.Errorf("running the controller: %w; if CRDs or RBAC permissions are missing, apply config/crd and config/openbao", err)
+		return fmt.Errorf("running the controller: %w; if CRDs or RBAC permissions are missing, apply config/openbao-base and config/openbao", err)
 	}
 	return nil
 }

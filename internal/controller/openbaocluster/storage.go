@@ -8,8 +8,11 @@ import (
 	"strings"
 	"time"
 
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/resource"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/baokms/baokms/api/v1alpha1"
@@ -32,19 +35,20 @@ func (rc *reconciliation) reconcileStorage(ctx context.Context) error {
 		if !pvc.DeletionTimestamp.IsZero() || pvc.Status.Phase != corev1.ClaimBound {
 			continue // Only a bound PVC can be resized.
 		}
-		if pvc.Annotations[annotationRetained] != pvc.Spec.VolumeName && rc.cluster.Spec.DeletionPolicy != v1alpha1.DeletionDeleteVolumes {
+		if pvc.Annotations[annotationRetained] != pvc.Spec.VolumeName && !canDeleteVolumes(rc.cluster) {
 			if err := rc.retainVolume(ctx, pvc); err != nil {
 				return err
 			}
 			continue // The patch made the observed resourceVersion stale.
 		}
-		if request := pvc.Spec.Resources.Requests[corev1.ResourceStorage]; request.Cmp(size) < 0 {
+		if needsNewRequest(pvc, size) {
 			err := rc.writer.Merge(ctx, pvc, map[string]any{
 				"spec": map[string]any{"resources": map[string]any{"requests": map[string]any{"storage": size.String()}}},
 			})
 			if apierrors.IsForbidden(err) || apierrors.IsInvalid(err) {
 				rc.markFalse(v1alpha1.ConditionStorageReady, reasonResizeFailed,
-					"%s. Set allowVolumeExpansion in the StorageClass if its driver supports expansion.", formatError(err))
+					"%s. Set allowVolumeExpansion in the StorageClass if its driver supports expansion. Otherwise, "+
+						"revert spec.storage.size or replace the volumes; see docs/openbao/scale.md.", formatError(err))
 				failed = true
 				continue
 			}
@@ -55,7 +59,7 @@ func (rc *reconciliation) reconcileStorage(ctx context.Context) error {
 		if capacity := pvc.Status.Capacity[corev1.ResourceStorage]; capacity.Cmp(size) < 0 {
 			if failure := resizeFailure(pvc); failure != "" {
 				rc.markFalse(v1alpha1.ConditionStorageReady, reasonResizeFailed,
-					"PVC %s cannot be expanded to %s: %s.", name, size.String(), failure)
+					"PVC %s cannot be expanded to %s: %s. Decrease spec.storage.size to cancel the expansion.", name, size.String(), failure)
 				failed = true
 				continue
 			}
@@ -71,6 +75,35 @@ func (rc *reconciliation) reconcileStorage(ctx context.Context) error {
 	}
 	rc.markTrue(v1alpha1.ConditionStorageReady, reasonVolumesReady, "Every bound volume has a capacity of at least %s.", size.String())
 	return nil
+}
+
+// needsNewRequest reports whether a PVC's request must change to size. Kubernetes allows lowering
+// the request of an unfinished expansion, but only to a size above the current capacity.
+func needsNewRequest(pvc *corev1.PersistentVolumeClaim, size resource.Quantity) bool {
+	return pvc.Status.Capacity.Storage().Cmp(size) < 0 && !pvc.Spec.Resources.Requests.Storage().Equal(size)
+}
+
+// reconcilePVCTemplates makes new volumes receive spec.storage.size. The template is immutable, so
+// it deletes one StatefulSet at a time without its pods, and a later reconciliation re-creates it.
+// It reports whether a deletion is in progress, during which no pod may be deleted.
+func (rc *reconciliation) reconcilePVCTemplates(ctx context.Context) (bool, error) {
+	sets := []*appsv1.StatefulSet{rc.observed.voters, rc.observed.readReplicas}
+	if slices.Contains(sets, nil) || rc.observed.raft == nil {
+		return false, nil
+	}
+	if slices.ContainsFunc(sets, func(set *appsv1.StatefulSet) bool { return !set.DeletionTimestamp.IsZero() }) {
+		return true, nil
+	}
+	if rc.cluster.Status.Upgrade != nil || rc.revisions.isUnproven() || rc.restartsBlocked != "" {
+		return false, nil
+	}
+	for _, set := range sets {
+		templates := set.Spec.VolumeClaimTemplates
+		if len(templates) > 0 && !templates[0].Spec.Resources.Requests.Storage().Equal(rc.cluster.Spec.Storage.Size) {
+			return true, rc.writer.Delete(ctx, set, client.PropagationPolicy(metav1.DeletePropagationOrphan))
+		}
+	}
+	return false, nil
 }
 
 // resizeFailure returns the storage driver's resize error, or an empty string.

@@ -29,10 +29,11 @@ func (rc *reconciliation) reconcileUpgrade(ctx context.Context) (*v1alpha1.OpenB
 	current := deployed.Spec.Version
 	old := rc.membershipState().RequiredRange() // The StatefulSet may have just been scaled down manually.
 	request := decide.Upgrade{
-		From:         cmp.Or(rc.newestRunningVersion(), c.Status.Version, current),
+		From:         cmp.Or(rc.dataVersion(), current),
 		To:           c.Spec.Version,
 		Voters:       old.Size,
-		AcceptOutage: c.Spec.Upgrade.AcceptOutage,
+		Image:        c.Spec.Image,
+		AcceptOutage: c.Spec.Upgrade.AcceptOutage || rc.findPod(rc.hasWrongVersion) != nil, // A correction needs no consent.
 		SealHCL:      c.Spec.Seal.HCL,
 	}
 	if err := request.Validate(); err != nil {
@@ -98,7 +99,10 @@ func (rc *reconciliation) reconcileUpgrade(ctx context.Context) (*v1alpha1.OpenB
 func (rc *reconciliation) withDeployedVersion() *v1alpha1.OpenBaoCluster {
 	c, set := rc.cluster.DeepCopy(), cmp.Or(rc.observed.voters, rc.observed.readReplicas)
 	if set != nil {
-		annotations := set.Spec.Template.Annotations
+		annotations := set.Annotations
+		if annotations[render.AnnotationVersion] == "" { // Another client removed the annotations.
+			annotations = set.Spec.Template.Annotations
+		}
 		c.Spec.Version, c.Spec.Image = annotations[render.AnnotationVersion], annotations[render.AnnotationImage]
 	} else if lastVersion := c.Status.Version; lastVersion != "" && lastVersion != c.Spec.Version {
 		c.Spec.Version, c.Spec.Image = lastVersion, "" // spec.image belongs to a different version.
@@ -106,7 +110,7 @@ func (rc *reconciliation) withDeployedVersion() *v1alpha1.OpenBaoCluster {
 	return c
 }
 
-// isSpecVersionDeployed reports whether the pod template has the version and image of the spec.
+// isSpecVersionDeployed reports whether the rollout of the spec's version and image has started.
 func (rc *reconciliation) isSpecVersionDeployed() bool {
 	current := rc.withDeployedVersion()
 	return current.Spec.Version == rc.cluster.Spec.Version && render.Image(current) == render.Image(rc.cluster)
@@ -146,11 +150,22 @@ func (rc *reconciliation) preUpgradeVoters(u *v1alpha1.UpgradeStatus) decide.Ran
 func (rc *reconciliation) hasAllVolumes(r decide.Range) bool {
 	for i := range r.Size {
 		pvc := rc.observed.pvcs[render.PVCName(render.PodName(rc.cluster, r.Start+i))]
-		if pvc == nil || pvc.Annotations[AnnotationReplace] != "" {
+		if pvc == nil || isMarkedForReplacement(pvc) {
 			return false
 		}
 	}
 	return true
+}
+
+// dataVersion returns the version below which the cluster cannot be downgraded. Newer standbys do
+// not count while the leader runs the last good version, because only a leader writes data.
+func (rc *reconciliation) dataVersion() string {
+	if raft, lastGood := rc.observed.raft, rc.recordedLastGood(); raft != nil && lastGood != nil {
+		if leader := raft.Servers[raft.Leader]; leader != nil && leader.Version == lastGood.Version() {
+			return leader.Version
+		}
+	}
+	return cmp.Or(rc.newestRunningVersion(), rc.cluster.Status.Version)
 }
 
 // newestRunningVersion returns the highest version among the healthy nodes, or an empty string if

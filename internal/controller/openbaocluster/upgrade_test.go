@@ -130,7 +130,7 @@ func TestBlueGreenRollback(t *testing.T) {
 	rc.setRaftStatus(decide.Step{Converged: true})
 	rc.cluster.Spec.Version, rc.cluster.Spec.Image, rc.observed.raft = "2.7.2", "old", nil
 	oldPVC := rc.observed.pvcs[render.PVCName(render.PodName(rc.cluster, 0))]
-	oldPVC.Annotations = map[string]string{AnnotationReplace: "left raft"}
+	oldPVC.Annotations = map[string]string{AnnotationReplace: "yes"}
 	rc.expectUpgradeStep(t, "2.7.3", "new", decide.Range{Start: 3, Size: 3})
 	oldPVC.Annotations = nil
 	for range 2 {

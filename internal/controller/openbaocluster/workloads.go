@@ -30,39 +30,77 @@ func (rc *reconciliation) reconcileWorkloads(ctx context.Context) error {
 	}
 	desired.ApprovalPolicy = renderApprovalPolicy(rc.managedPolicies())
 
-	var step decide.Step
-	effective := rc.cluster
-	switch {
-	case rc.cluster.Status.Initialized:
+	if rc.cluster.Status.Initialized {
 		rc.observeRaft(ctx)
-		if effective, err = rc.reconcileUpgrade(ctx); err != nil {
+		rc.cluster.Status.Members = rc.observedMembers()
+	}
+	if err := rc.reconcileTraffic(ctx, desired); err != nil {
+		return err
+	}
+	effective, err := rc.reconcileVersion(ctx)
+	if err != nil {
+		return err
+	}
+	effective = rc.withEffectiveTLS(effective)
+	if !render.ReloadsCertificates(effective) {
+		if desired.ReloaderImage, err = rc.managerImage(ctx); err != nil {
 			return err
 		}
-		step = decide.Next(rc.membershipState())
-		desired.StartOrdinal, desired.Voters = step.Ordinals.Start, step.Ordinals.Size
-		rc.observed.unreadyReason = rc.diagnoseUnreadyPods(ctx)
-		rc.setRaftStatus(step)
-		rc.completeUpgradeIfDone(step)
-	case rc.observed.voters != nil && rc.hasReadyVoter():
-		// A version change cannot be validated as an upgrade until status.initialized is set.
-		effective = rc.withDeployedVersion()
-	default:
-		step = rc.nextStepBeforeInit()
+	}
+	if err := rc.reconcileRevisions(ctx, render.NewRevision(effective, *desired)); err != nil {
+		return err
+	}
+	step := rc.planNextStep(desired)
+	rc.selectTemplates(desired, step)
+	if recreating, err := rc.reconcilePVCTemplates(ctx); recreating || err != nil {
+		return err
 	}
 
 	err = rc.reconcileObjects(ctx, effective, *desired)
-	if conflict, ok := errors.AsType[*apply.OwnershipError](err); ok && !rc.cluster.Status.Initialized {
+	if _, ok := errors.AsType[*apply.OwnershipError](err); ok && !rc.cluster.Status.Initialized {
 		// After initialization, Available reflects only the Raft state.
-		rc.markFalse(v1alpha1.ConditionAvailable, reasonOwnershipConflict, "%s.", formatError(conflict))
+		rc.markFalse(v1alpha1.ConditionAvailable, reasonOwnershipConflict, "%s.", formatError(err))
 		return nil
 	}
 	if err != nil {
 		return err
 	}
+	rc.clearOwnershipConflict()
 	if err := rc.reconcileMembership(ctx, step); err != nil {
 		return err
 	}
-	return rc.reconcileReadReplicaRemoval(ctx)
+	return errors.Join(rc.reconcileReadReplicaRemoval(ctx), rc.deletePodsWithoutPVC(ctx), rc.pruneServerConfigs(ctx))
+}
+
+// reconcileVersion returns the cluster with the version and image that new pods may run.
+func (rc *reconciliation) reconcileVersion(ctx context.Context) (*v1alpha1.OpenBaoCluster, error) {
+	switch {
+	case rc.cluster.Status.Initialized:
+		return rc.reconcileUpgrade(ctx)
+	case rc.observed.voters != nil && rc.hasReadyVoter():
+		// A version change cannot be validated as an upgrade until status.initialized is set.
+		return rc.withDeployedVersion(), nil
+	}
+	return rc.cluster, nil
+}
+
+// planNextStep chooses the next membership change, reports it in the status and sets the voter
+// ordinals in desired.
+func (rc *reconciliation) planNextStep(desired *render.DesiredState) decide.Step {
+	if !rc.cluster.Status.Initialized {
+		if rc.hasReadyVoter() {
+			return decide.Step{}
+		}
+		return rc.nextStepBeforeInit()
+	}
+	rc.updateLeaderTransfer()
+	step := rc.limitStepDowns(decide.Next(rc.membershipState()))
+	desired.StartOrdinal, desired.Voters = step.Ordinals.Start, step.Ordinals.Size
+	rc.converged = step.Converged
+	rc.setRaftStatus(step)
+	rc.completeUpgradeIfDone(step)
+	rc.setRolloutStatus(step)
+	return step
 }
 
 func (rc *reconciliation) hasReadyVoter() bool {
@@ -72,14 +110,11 @@ func (rc *reconciliation) hasReadyVoter() bool {
 // reconcileObjects renders and applies the cluster's objects. effective is the cluster with the
 // version and image that new pods may run.
 func (rc *reconciliation) reconcileObjects(ctx context.Context, effective *v1alpha1.OpenBaoCluster, desired render.DesiredState) error {
-	if !render.ReloadsCertificates(effective) {
-		var err error
-		if desired.ReloaderImage, err = rc.managerImage(ctx); err != nil {
-			return err
-		}
-	}
-	for _, object := range render.Objects(rc.withEffectiveTLS(effective), desired) {
+	for _, object := range render.Objects(effective, desired) {
 		if set, ok := object.(*appsv1.StatefulSet); ok {
+			if err := rc.checkPVCOwnership(ctx, set); err != nil {
+				return err
+			}
 			rc.preservePVCTemplateSize(set)
 		}
 		if err := rc.writer.Apply(ctx, object); err != nil {
@@ -90,7 +125,7 @@ func (rc *reconciliation) reconcileObjects(ctx context.Context, effective *v1alp
 }
 
 // preservePVCTemplateSize copies the storage request from the existing StatefulSet, because
-// volumeClaimTemplates is immutable. reconcileStorage expands the PVCs instead.
+// volumeClaimTemplates is immutable. See reconcilePVCTemplates.
 func (rc *reconciliation) preservePVCTemplateSize(desired *appsv1.StatefulSet) {
 	for _, existing := range []*appsv1.StatefulSet{rc.observed.voters, rc.observed.readReplicas} {
 		if existing != nil && existing.Name == desired.Name && len(existing.Spec.VolumeClaimTemplates) > 0 {

@@ -41,7 +41,7 @@ func NewClient(path string) (*Client, error) {
 	// %, ? and #.
 	conn, err := grpc.NewClient("passthrough:///kms", grpc.WithContextDialer(s.dial), grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithNoProxy(), grpc.WithDisableServiceConfig(), grpc.WithDisableRetry(), grpc.WithAuthority("localhost"),
-		grpc.WithMaxHeaderListSize(maxResponseHeaderBytes))
+		grpc.WithMaxHeaderListSize(maxResponseHeaderBytes), grpc.WithUserAgent(userAgentPrefix+"-client"))
 	if err != nil {
 		return nil, errors.New("KMS socket: cannot create the gRPC client; report this as a bug")
 	}

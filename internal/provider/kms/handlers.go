@@ -26,8 +26,9 @@ const (
 )
 
 func (s *Service) handleStatus(
-	_ context.Context, now time.Time, _ *kmsapi.StatusRequest,
+	ctx context.Context, now time.Time, _ *kmsapi.StatusRequest,
 ) (*kmsapi.StatusResponse, *identity.Binding, error) {
+	s.trackUsage(ctx, now)
 	health := s.opts.Current.Load().Evaluate(now)
 	if !health.Healthy {
 		// An empty key_id makes the API server reject the response instead of extending the
@@ -108,7 +109,7 @@ func (s *Service) resolveBinding(ctx context.Context, req *kmsapi.DecryptRequest
 		if !identity.IsKeyID(req.KeyId) {
 			return nil, fault.New(fault.KeyIDMalformed, opDecrypt, "", "")
 		}
-		discoveryErr = s.opts.Discoverer.Discover(ctx, req.KeyId, req.Annotations)
+		discoveryErr = s.opts.Discoverer.Discover(ctx, req.KeyId, claimAnnotations(req))
 	}
 	// A discovery that could not record the version may still have found it.
 	view := s.opts.Current.Load()
@@ -124,6 +125,18 @@ func (s *Service) resolveBinding(ctx context.Context, req *kmsapi.DecryptRequest
 		return nil, fault.New(fault.KeyIDRetired, opDecrypt, fmt.Sprintf("Transit version %d", entry.TransitVersion), "")
 	}
 	return entry.Binding, nil
+}
+
+// BackupCheckUID is the UID of Decrypt requests that test a backup. API servers send random UUIDs.
+const BackupCheckUID = "bao-kms-backup-check"
+
+// claimAnnotations returns the annotations from which discovery may infer a key rollback, which
+// can stop Encrypt. A backup says nothing about the live data, so its check must not have that effect.
+func claimAnnotations(req *kmsapi.DecryptRequest) map[string][]byte {
+	if req.Uid == BackupCheckUID {
+		return nil
+	}
+	return req.Annotations
 }
 
 // discoveryError passes through the errors in the Discoverer contract and maps all others to

@@ -62,6 +62,10 @@ func (g *gaugeCollector) Collect(ch chan<- prometheus.Metric) {
 	}()
 	s := sampleWriter{ch}
 	s.emitStatus(g.current.Load())
+	if usage, ok := g.current.Usage.Load(time.Now()); ok {
+		s.emitGauge("apiserver_idle_seconds",
+			"Seconds since an API server last called Status or, without a call, since the KMS socket was bound.", usage.Idle.Seconds())
+	}
 	if a := g.auth.Load(); a != nil {
 		s.emitInfo("auth_method_info", "OpenBao auth method that the provider uses; always 1.", "method", a.method)
 		s.emitTTL("token_ttl_seconds", "Seconds until the OpenBao token expires; 0 if it has expired.", a.tokenTTL)

@@ -142,6 +142,7 @@ const (
 	textNoRoute     = "no handler for route"
 	textNoLeader    = "active cluster node not found"
 	textNoKey       = "encryption key not found"
+	textSoftDeleted = "refusing to use soft-deleted key"
 	textNoSecretID  = "invalid role or secret ID"
 	textTooNew      = "version is too new"
 	textAboveLatest = "requested version for encryption is higher than the latest key version"
@@ -187,6 +188,8 @@ func classifyTransit(op Operation, body []byte) (cause fault.Cause, detail, next
 	switch {
 	case hasErrorText(body, textNoKey):
 		return fault.KeyMissing, "", missingKeyNextStep
+	case hasErrorText(body, textSoftDeleted):
+		return fault.KeyMissing, "it is soft-deleted", "restore the key with its soft-delete-restore endpoint"
 	case op == Decrypt && hasErrorText(body, textDisallowed):
 		return fault.CiphertextRejected, "its key version is below min_decryption_version",
 			"lower min_decryption_version until all data has been rewritten"

@@ -31,7 +31,12 @@ func reportHandler(current *status.Current, providerInfo report.Provider) http.H
 			return
 		}
 		view := current.Load()
-		writeDocument(w, statusCode(view, http.StatusOK), view.Report(time.Now(), providerInfo))
+		now := time.Now()
+		nodeReport := view.Report(now, providerInfo)
+		if usage, ok := current.Usage.Load(now); ok {
+			nodeReport.Usage = usage.Report(now)
+		}
+		writeDocument(w, statusCode(view, http.StatusOK), nodeReport)
 	})
 	mux.HandleFunc("GET /v1/retirement-plan", func(w http.ResponseWriter, r *http.Request) {
 		before, err := parseBeforeVersion(r.URL.RawQuery)

@@ -4,6 +4,8 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/provider/kms/kmstest"
@@ -59,4 +61,31 @@ func TestReportHandler(t *testing.T) {
 		t.Errorf("report = %+v, %v; want the registry's state hash", got, err)
 	}
 	get("/v1/retirement-plan?before-version=2", 409)
+}
+
+func TestReportShowsUnusedProvider(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var current status.Current
+		h := reportHandler(&current, report.Provider{Name: "p", Version: "v1", Fingerprint: kmstest.Scope.Fingerprint("transit", "k8s")})
+		assertUsageAfter := func(delay time.Duration, state report.UsageState, lastCall time.Time) {
+			t.Helper()
+			time.Sleep(delay)
+			w := httptest.NewRecorder()
+			h.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/v1/report", nil))
+			got, err := report.Decode[report.NodeReport](w.Body.Bytes())
+			if err != nil {
+				t.Fatal(err)
+			}
+			if want := (report.Usage{State: state, LastStatusAt: report.NewTime(lastCall)}); got.Usage == nil || *got.Usage != want {
+				t.Errorf("usage = %+v, want %+v", got.Usage, want)
+			}
+		}
+		current.Usage.Start(time.Now())
+		assertUsageAfter(179*time.Second, report.UsageUnknown, time.Time{})
+		assertUsageAfter(time.Second, report.UsageUnused, time.Time{})
+		call := time.Now()
+		current.Usage.RecordCall(call)
+		assertUsageAfter(179*time.Second, report.UsagePolled, call)
+		assertUsageAfter(time.Second, report.UsageUnused, call)
+	})
 }

@@ -182,6 +182,7 @@ func (p *provider) ensureKMSSocket(socket *endpoint) error {
 	if err != nil {
 		return err
 	}
+	p.current.Usage.Start(time.Now())
 	p.startEndpoint(socket, l)
 	return nil
 }

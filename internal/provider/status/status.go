@@ -202,7 +202,11 @@ func (v *View) RotationState() string {
 
 // Current holds the published View and is safe for concurrent use. The zero value holds a view with
 // reason Starting.
-type Current struct{ view atomic.Pointer[View] }
+type Current struct {
+	view atomic.Pointer[View]
+	// Usage is separate from the view, because it must never affect the provider's health.
+	Usage UsageTracker
+}
 
 var startingView = New(Facts{})
 

@@ -50,7 +50,7 @@ func TestInstallAsRoot(t *testing.T) {
 	if regexp.MustCompile(`(?m)^ *\(identity\)( +-)* +secrets +[1-9]`).MatchString(evidence) {
 		t.Error("etcd contains unencrypted Secrets")
 	}
-	runInstallGuide(t, n, "remove-identity")
+	runInstallGuide(t, n, "verify-live-objects", "remove-identity")
 	n.Run(t, "kubectl create secret generic after --from-literal=word=hello")
 	assertEncryptedAndReadable(t, n, "before", "after")
 	testHostedControlPlane(t, n)

@@ -12,7 +12,10 @@ import (
 // installDir is the administrator's working directory on the node.
 const installDir = "/install"
 
-// OpenBao is a node set up according to docs/openbao.md, with the controller and all prerequisites
+// baseURL is the location of config/openbao-base in the guides.
+const baseURL = "github.com/baokms/baokms//config/openbao-base?ref=VERSION"
+
+// OpenBao is a node set up according to docs/openbao/install.md, with the controller and all prerequisites
 // of an OpenBaoCluster.
 type OpenBao struct {
 	*Node
@@ -24,10 +27,8 @@ type OpenBao struct {
 	guide   string
 }
 
-// StartOpenBao starts a node and follows docs/openbao.md up to, but not including, applying Spec.
-// backupFiles maps file names to the content saved from an earlier cluster. If it is nil, new keys
-// are generated.
-func StartOpenBao(t T, backupFiles map[string][]byte) *OpenBao {
+// StartOpenBao starts a node and follows docs/openbao/install.md up to, but not including, applying Spec.
+func StartOpenBao(t T) *OpenBao {
 	t.Helper()
 	o := &OpenBao{Node: Start(t), t: t}
 	servers, err := framework.FindBinaries()
@@ -46,25 +47,32 @@ func StartOpenBao(t T, backupFiles map[string][]byte) *OpenBao {
 	if err := os.CopyFS(o.Path(installDir+"/config"), os.DirFS(filepath.Join(root, "config"))); err != nil {
 		t.Fatal(err)
 	}
-	o.guide = o.readDoc(t, "openbao.md")
+	o.guide = o.readGuides()
 	o.Node.Run(t, "source /opt/conf/cloud.sh")
 	overlay := strings.NewReplacer("github.com/baokms/baokms//config/openbao?ref=VERSION", "../config/openbao",
 		`newName: registry.example.net/bao-kms-manager, digest: "sha256:…"`, "newName: localhost/bao-kms-manager, newTag: test").
 		Replace(doctest.Code(t, o.guide, "overlay"))
 	o.Run("mkdir overlay; cat > overlay/kustomization.yaml <<'END'\n" + overlay + "END\n" +
-		"kubectl apply --server-side -k overlay; kubectl scale deployment/bao-kms-openbao --replicas=1")
-	for name, content := range backupFiles {
-		if err := os.WriteFile(o.Path(installDir+"/"+name), content, 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if backupFiles == nil {
-		o.RunGuide("generate-keys")
-	}
-	o.RunGuide("admin-certificate", "create-secrets")
+		strings.ReplaceAll(doctest.Code(t, o.guide, "install-controller"), baseURL, "config/openbao-base") +
+		"kubectl scale deployment/bao-kms-openbao --replicas=1")
+	o.RunGuide("generate-keys", "admin-certificate", "create-secrets")
 	o.Spec = strings.Replace(doctest.Code(t, o.guide, "cluster"), "version: 2.7.2", "version: 2.7.2\n  image: localhost/openbao:test", 1)
-	o.Spec += "  autopilot: {serverStabilizationTime: 2s}\n"
+	o.Spec += "  autopilot: {serverStabilizationTime: 2s}\n  pods: {antiAffinity: Preferred}\n"
 	return o
+}
+
+// readGuides returns the concatenation of the OpenBao overview and task guides.
+func (o *OpenBao) readGuides() string {
+	o.t.Helper()
+	pages, err := filepath.Glob(filepath.Join(o.binDir, "../docs/openbao/*.md"))
+	if err != nil {
+		o.t.Fatal(err)
+	}
+	text := o.readDoc(o.t, "openbao.md")
+	for _, page := range pages {
+		text += o.readDoc(o.t, "openbao/"+filepath.Base(page))
+	}
+	return text
 }
 
 // Run runs a script in the administrator's working directory, with bao and kubectl configured for
@@ -82,7 +90,7 @@ openbao_pid() {
 `+script)
 }
 
-// RunGuide runs the code blocks of docs/openbao.md that have the given markers (see package doctest).
+// RunGuide runs the code blocks of the OpenBao guides that have the given markers (see package doctest).
 func (o *OpenBao) RunGuide(markers ...string) {
 	o.t.Helper()
 	o.Run(doctest.Code(o.t, o.guide, markers...))

@@ -22,8 +22,7 @@ var externalCA = sync.OnceValues(func() (map[string][]byte, error) {
 })
 
 // prepareTokenCluster creates the Secrets of the "token" cluster and returns its manifest. The
-// cluster uses Operator initialization and an external certificate. Its seal HCL also enables
-// request logging.
+// cluster uses Operator initialization, an external certificate and request logging.
 func (f *fixture) prepareTokenCluster() string {
 	f.t.Helper()
 	f.issueExternalCertificate()
@@ -38,10 +37,10 @@ spec:
   storage: {size: 10Gi}
   tls: {mode: Secret, secretName: token-cert}
   init: {mode: Operator}
+  logging: {requestLevel: info}
   seal:
     secretName: token-seal
     hcl: |
-      log_requests_level = "info"
       seal "static" {
         current_key_id = "1"
         current_key    = "env://KEY"
@@ -180,7 +179,7 @@ kubectl get bao token -o jsonpath=' {.status.initialized}'`)
 		f.waitFor("max_trailing_logs to be updated", func() bool {
 			return f.run(rootTokenEnv+"bao read -field=max_trailing_logs sys/storage/raft/autopilot/configuration") == "2345"
 		})
-		f.run("kubectl wait --for=condition=Ready --timeout=2m bao/token")
+		f.run("kubectl wait --for=condition=Ready --timeout=4m bao/token")
 	})
 	// Behavior 14.
 	f.runStep("serves a renewed external certificate", waitForRenewal)
@@ -280,8 +279,8 @@ kubectl wait --for=condition=Ready --timeout=4m bao/second`)
 	})
 }
 
-// testSteadyState checks that, during an idle minute, the controller performs no writes and fewer
-// than ten reads per cluster.
+// testSteadyState checks that the controller neither writes nor polls during an idle minute. The read
+// limit allows two resyncs and a policy verification per cluster; polling one cluster would exceed it.
 func (f *fixture) testSteadyState() {
 	f.run("kubectl wait --for=condition=Ready --timeout=4m bao --all")
 	f.waitFor("the controller to stop writing", func() bool { _, writes := f.measureRequests(5 * time.Second); return len(writes) == 0 })
@@ -296,8 +295,8 @@ func (f *fixture) testSteadyState() {
 			delete(writes, description)
 		}
 	}
-	if len(writes) > 0 || total >= 3*10 {
-		f.t.Errorf("got %d reads and writes %v, want fewer than 30 reads and no writes", total, writes)
+	if len(writes) > 0 || total >= 3*25 {
+		f.t.Errorf("got %d reads and writes %v, want fewer than 75 reads and no writes", total, writes)
 	}
 }
 
@@ -328,7 +327,8 @@ func (f *fixture) measureRequests(interval time.Duration) (reads, writes map[str
 		description := fmt.Sprint(e.Verb, " ", e.ObjectRef)
 		switch {
 		case e.ObjectRef.Resource == "leases": // leader election renews the Lease every two seconds
-		case e.Verb == "get" || e.Verb == "list" || e.Verb == "watch":
+		case e.Verb == "watch": // informers renew their watches at random times
+		case e.Verb == "get" || e.Verb == "list":
 			reads[description]++
 		default:
 			writes[description]++

@@ -160,7 +160,7 @@ type fixture struct {
 func newFixture(t *testing.T) *fixture {
 	t.Helper()
 	requireRoot(t)
-	o := StartOpenBao(t, nil)
+	o := StartOpenBao(t)
 	return &fixture{OpenBao: o, t: t, spec: o.Spec}
 }
 
@@ -212,7 +212,7 @@ func (f *fixture) servingFingerprint() string {
 
 func (f *fixture) scaleVoters(voters int) {
 	f.t.Helper()
-	f.run(fmt.Sprintf(`kubectl patch openbaocluster bao --type merge -p '{"spec":{"replicas":%d}}'`, voters))
+	f.runAdaptedGuide("scale-voters", "5", fmt.Sprint(voters))
 	f.waitFor("the desired number of healthy voters", func() bool {
 		v := f.getCluster().Status.Voters
 		return v != nil && int(v.Joined) == voters && int(v.Healthy) == voters

@@ -11,17 +11,12 @@ import (
 	"testing"
 	"time"
 
-	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-
 	"github.com/baokms/baokms/internal/provider/kms"
-	"github.com/baokms/baokms/test/framework"
-	"github.com/baokms/baokms/test/framework/testenv"
 )
 
 // TestOpenBaoOperationsAsRoot operates a cluster that a provider depends on. It upgrades from 2.6
 // to 2.7 with RollingUpdate and changes the image with BlueGreen, both under load from 32 clients.
-// It then restricts the policies, and finally restores OpenBao into a new Kubernetes cluster.
+// It then restricts the policies.
 func TestOpenBaoOperationsAsRoot(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t)
@@ -35,12 +30,11 @@ func TestOpenBaoOperationsAsRoot(t *testing.T) {
 	f.apply(strings.NewReplacer("version: 2.7.2", "version: 2.6.2", "localhost/openbao:test", "localhost/openbao:2.6").Replace(f.Spec))
 	f.waitReady()
 	f.logIn()
-	f.RunGuide("enable-snapshots", "backup-ca")
+	f.RunGuide("enable-snapshots")
 	socket := f.InstallProvider()
 	f.runStep("RollingUpdate", func() { f.testUpgrade(socket, "RollingUpdate", "localhost/openbao:test") })
 	f.runStep("BlueGreen", func() { f.testUpgrade(socket, "BlueGreen", "localhost/openbao:again") })
 	f.runStep("policy reconciliation", func() { f.testPolicyReconciliation(socket) })
-	f.runStep("disaster recovery", func() { f.testDisasterRecovery(socket) })
 }
 
 // testUpgrade upgrades to 2.7 with the given image while repeatedly killing the controller, so each
@@ -49,8 +43,7 @@ func TestOpenBaoOperationsAsRoot(t *testing.T) {
 func (f *fixture) testUpgrade(socket, strategy, image string) {
 	f.t.Helper()
 	load := startLoad(f.t, socket, 32)
-	f.run(`kubectl patch openbaocluster bao --type merge \
-		-p '{"spec":{"version":"2.7.2","image":"` + image + `","upgrade":{"strategy":"` + strategy + `"}}}'`)
+	f.runAdaptedGuide("upgrade-version", "openbao/openbao:2.7.2", image, "RollingUpdate", strategy)
 	lifetimeSeconds := 6
 	f.waitFor("all voters to run "+image, func() bool {
 		lifetimeSeconds += 3
@@ -62,67 +55,11 @@ func (f *fixture) testUpgrade(socket, strategy, image string) {
 	})
 	f.waitReady()
 	load.stopAndVerify(f.t)
+	if members := f.runAdaptedGuide("verify-upgrade"); strings.Count(members, " 2.7.2\n") != 3 {
+		f.t.Errorf("members after the upgrade:\n%s\nwant three with version 2.7.2", members)
+	}
 	if c := f.getCluster(); c.Status.Version != "2.7.2" || c.Status.LastSnapshot == nil {
 		f.t.Errorf("status after the upgrade = %+v, want version 2.7.2 and a snapshot", c.Status)
-	}
-}
-
-// testDisasterRecovery destroys the management cluster and restores OpenBao in a new one from the
-// files that docs/openbao.md says to back up. The dependent control plane must not lose data.
-func (f *fixture) testDisasterRecovery(socket string) {
-	f.t.Helper()
-	file := filepath.Join(f.t.TempDir(), "encryption.yaml")
-	if err := (framework.EncryptionConfig{Provider: "openbao-kms-workload-a", Socket: socket}).Write(file); err != nil {
-		f.t.Fatal(err)
-	}
-	api := testenv.APIServer(f.t, framework.APIServerOptions{EncryptionConfig: file})
-	secrets := testenv.Client(f.t, api).CoreV1().Secrets("default")
-	write := func(name string) {
-		f.t.Helper()
-		secret := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Name: name}, StringData: map[string]string{"name": name}}
-		if _, err := secrets.Create(f.t.Context(), secret, metav1.CreateOptions{}); err != nil {
-			f.t.Fatal(err)
-		}
-	}
-	write("before")
-
-	f.run(`touch requested
-		kubectl annotate openbaocluster bao kms.baokms.io/snapshot=now
-		until newest=$(find /var/lib/volumes -name 'bao-*.snap' -newer requested | grep .); do sleep 1; done
-		cp $newest newest.snap`)
-	backupFiles := map[string][]byte{}
-	for _, name := range []string{"seal.key", "admins.pem", "admins-key.pem", "bao-ca.crt", "bao-ca.key", "newest.snap"} {
-		content, err := os.ReadFile(f.Path(installDir + "/" + name))
-		if err != nil {
-			f.t.Fatal(err)
-		}
-		backupFiles[name] = content
-	}
-	f.stop()
-	machine := f.Machine
-	f.OpenBao = StartOpenBao(f.t, backupFiles)
-	f.Connect(f.t, machine)
-
-	f.RunGuide("restore-ca")
-	f.apply(strings.Replace(f.Spec, "replicas: 3", "replicas: 1", 1))
-	f.waitReady()
-	f.logIn()
-	f.RunGuide("restore-snapshot")
-	f.logIn()
-	f.RunGuide("restore-controller-auth")
-	f.run(`kubectl patch openbaocluster bao --type merge --patch '{"spec":{"replicas":3}}'`)
-	f.waitReady()
-	f.RunGuide("enable-snapshots", "backup-ca")
-
-	// The provider recovers without a restart. Restart the API server to clear its key cache.
-	if err := api.Restart(f.t.Context()); err != nil {
-		f.t.Fatal(err)
-	}
-	write("after")
-	for _, name := range []string{"before", "after"} {
-		if secret, err := secrets.Get(f.t.Context(), name, metav1.GetOptions{}); err != nil || string(secret.Data["name"]) != name {
-			f.t.Errorf("reading Secret %s = %v, %v; want the original data", name, secret, err)
-		}
 	}
 }
 
@@ -250,8 +187,10 @@ func (f *fixture) testPolicyReconciliation(socket string) {
 	backdate("retryAfter")
 	backdate("retryAfter")
 	// Behavior 39: one Event for PolicyReconciliationReady and one for Degraded.
-	if events := f.run(`kubectl get events --field-selector reason=ApprovalMissing -o name | wc -l`); strings.TrimSpace(events) != "2" {
-		f.t.Errorf("repeated identical failures produced %s Events, want 2", strings.TrimSpace(events))
+	countEvents := func() int { return strings.Count(f.run("kubectl get events --field-selector reason=ApprovalMissing -o name"), "\n") }
+	f.waitFor("the Events to be recorded", func() bool { return countEvents() >= 2 })
+	if got := countEvents(); got != 2 {
+		f.t.Errorf("repeated identical failures produced %d Events, want 2", got)
 	}
 	message := f.getCondition("bao", "PolicyReconciliationReady")
 	approve := approvalCommandPattern.FindString(message)

@@ -3,7 +3,9 @@ package kmstest
 import (
 	"fmt"
 	"strings"
+	"sync"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -24,6 +26,24 @@ func NewClient(t *testing.T, p *framework.Provider) kmsapi.KeyManagementServiceC
 	}
 	t.Cleanup(func() { conn.Close() })
 	return kmsapi.NewKeyManagementServiceClient(conn)
+}
+
+// PollStatus calls Status periodically until the test ends, so that a provider without an API server
+// does not report that it is unused.
+func PollStatus(t *testing.T, p *framework.Provider) {
+	t.Helper()
+	client, ctx := NewClient(t, p), t.Context()
+	var wg sync.WaitGroup
+	t.Cleanup(wg.Wait)
+	wg.Go(func() {
+		for ctx.Err() == nil {
+			_, _ = client.Status(ctx, &kmsapi.StatusRequest{}) // fails while the provider is stopped
+			select {
+			case <-ctx.Done():
+			case <-time.After(10 * time.Second):
+			}
+		}
+	})
 }
 
 // EncryptSeed encrypts "a seed" with the provider's active key and returns the matching Decrypt

@@ -64,7 +64,7 @@ func (c *Cluster) CountLiveObjects(resource string, version int32) int {
 	if err := json.Unmarshal(out, &found); err != nil {
 		c.t.Fatal(err)
 	}
-	for _, n := range found.Needs {
+	for _, n := range found.KeyUsage {
 		if n.Resource == resource && n.TransitVersion == version {
 			return int(n.Live)
 		}

@@ -133,7 +133,7 @@ func APIServer(t testing.TB, o framework.APIServerOptions) *framework.APIServer 
 	if o.Dir == "" {
 		o.Dir = Dir(t)
 	}
-	if o.Etcd == nil {
+	if o.Etcd == nil && o.StorageURL == "" {
 		o.Etcd = Etcd(t, framework.EtcdOptions{})
 	}
 	server, err := framework.StartAPIServer(t.Context(), o)
@@ -182,13 +182,14 @@ func StartProvider(t testing.TB, o framework.ProviderOptions) *framework.Provide
 }
 
 // Run starts an arbitrary binary. The NAME=value entries in env are added to its environment.
-func Run(t testing.TB, env []string, path string, args ...string) {
+func Run(t testing.TB, env []string, path string, args ...string) *framework.Process {
 	t.Helper()
 	p, err := framework.Run(env, path, args...)
 	if err != nil {
 		t.Fatal(err)
 	}
 	stopOnCleanup(t, path, p)
+	return p
 }
 
 // server is implemented by all servers in package framework.

@@ -151,9 +151,9 @@ func exhaustRateLimit(t *testing.T, bao *framework.OpenBao) {
 // Certificate authentication needs a direct connection, because the proxy would terminate TLS.
 func TestCertificateAuth(t *testing.T) {
 	t.Parallel()
-	shared := sharedOpenBao(t)
+	bao := newIsolatedNode(t, nodeOptions{}).bao
 	ca, untrustedCA := testenv.CA(t), testenv.CA(t)
-	must(t, shared.EnableCertLogin(t.Context(), ca))
+	must(t, bao.EnableCertLogin(t.Context(), ca))
 	for _, c := range []struct {
 		name       string
 		ca         *framework.CA
@@ -191,7 +191,7 @@ func TestCertificateAuth(t *testing.T) {
 				"auth.cert.certificateFile": pair.CertFile, "auth.cert.keyFile": pair.KeyFile,
 			}
 			maps.Copy(fields, c.fields)
-			r := runDoctor(t, newNode(t, shared, nodeOptions{fields: fields, direct: true}))
+			r := runDoctor(t, newNode(t, bao, nodeOptions{fields: fields, direct: true}))
 			if c.id == "" {
 				assertFindings(t, r)
 				assertCheck(t, r, "auth.material", output.Pass, "", "certificate", "until")
@@ -209,8 +209,8 @@ func TestCertificateAuth(t *testing.T) {
 
 func TestAppRoleAuth(t *testing.T) {
 	t.Parallel()
-	shared := sharedOpenBao(t)
-	must(t, shared.EnableAppRole(t.Context(), nil))
+	bao := newIsolatedNode(t, nodeOptions{}).bao
+	must(t, bao.EnableAppRole(t.Context(), nil))
 	rejected := fault.LoginRejected.Text()
 	seen := messageSet{}
 	for _, c := range []struct {
@@ -223,7 +223,7 @@ func TestAppRoleAuth(t *testing.T) {
 		{name: "valid"},
 		{name: "no uses left", secret: map[string]any{"num_uses": 1}, mutate: func(t *testing.T, file string) {
 			// Each doctor run logs in once.
-			assertFindings(t, runDoctor(t, newNode(t, shared, nodeOptions{fields: appRoleFields(file)})))
+			assertFindings(t, runDoctor(t, newNode(t, bao, nodeOptions{fields: appRoleFields(file)})))
 		}, id: "auth.login", reason: "auth_failed", substrings: []string{rejected, "auth.approle.secretIdFile"}},
 		{name: "unknown secret ID", mutate: writeContent("00000000-0000-0000-0000-000000000000", 0o600),
 			id: "auth.login", reason: "auth_failed", substrings: []string{rejected, "auth.approle.roleId"}},
@@ -243,13 +243,13 @@ func TestAppRoleAuth(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			file := filepath.Join(testenv.Dir(t), "secret-id")
-			must(t, shared.WriteSecretID(t.Context(), file, c.secret))
+			must(t, bao.WriteSecretID(t.Context(), file, c.secret))
 			if c.mutate != nil {
 				c.mutate(t, file)
 			}
 			fields := appRoleFields(file)
 			maps.Copy(fields, c.fields)
-			r := runDoctor(t, newNode(t, shared, nodeOptions{fields: fields}))
+			r := runDoctor(t, newNode(t, bao, nodeOptions{fields: fields}))
 			if c.id == "" {
 				assertFindings(t, r)
 				assertPassed(t, r, "auth.material", "auth.login", "auth.policy", "transit.roundtrip")

@@ -53,8 +53,7 @@ func newIsolatedNode(t *testing.T, o nodeOptions) *testNode {
 	return newNode(t, testenv.OpenBao(t, framework.OpenBaoOptions{Mount: mount, Key: key}), o)
 }
 
-// sharedOpenBao returns a server that is shared between tests. Tests must not modify it, except to
-// enable an auth method that no other test uses.
+// sharedOpenBao returns a server that is shared between tests. Tests must not modify it.
 func sharedOpenBao(t *testing.T) *framework.OpenBao {
 	t.Helper()
 	return testenv.SharedOpenBao(t, framework.OpenBaoOptions{Mount: mount, Key: key})

@@ -86,12 +86,17 @@ func TestNodeReportColumns(t *testing.T) {
 	o := createObject(t, newObject("KMSNodeReport", "openbao-kms-workload-a."+uniqueName(t, "cp-1"),
 		fields{"spec": fields{"providerName": "openbao-kms-workload-a", "nodeName": uniqueName(t, "cp-1")}}))
 	columns, _ := getTableRow(t, "kmsnodereports", o.GetName(), false)
-	if want := []string{"Name", "Reachable", "Ready", "Version", "Rotation", "Preflight", "Seen", "Age"}; !slices.Equal(columns, want) {
+	if want := []string{
+		"Name", "Reachable", "Ready", "Version", "Rotation", "Preflight", "Encrypting", "Seen", "Age",
+	}; !slices.Equal(columns, want) {
 		t.Errorf("columns %v, want %v", columns, want)
 	}
 	reachable, err := runtime.DefaultUnstructuredConverter.ToUnstructured(&v1alpha1.KMSNodeReportStatus{
 		ObservedAt: &metav1.Time{Time: time.Now().Add(-2*time.Hour - time.Minute)},
-		Conditions: []metav1.Condition{newCondition(v1alpha1.ConditionProviderReachable, metav1.ConditionFalse)},
+		Conditions: []metav1.Condition{
+			newCondition(v1alpha1.ConditionProviderReachable, metav1.ConditionFalse),
+			newCondition(v1alpha1.ConditionAPIServerEncrypting, metav1.ConditionUnknown),
+		},
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -105,7 +110,7 @@ func TestNodeReportColumns(t *testing.T) {
 	delete(row, "Age")
 	want := map[string]any{"Name": o.GetName(), "Provider": "openbao-kms-workload-a", "Node": uniqueName(t, "cp-1"),
 		"Reachable": "False", "Ready": true, "Version": 2.0,
-		"Rotation": "pending", "Preflight": "warn", "Seen": "121m"}
+		"Rotation": "pending", "Preflight": "warn", "Encrypting": "Unknown", "Seen": "121m"}
 	if fmt.Sprint(row) != fmt.Sprint(want) {
 		t.Errorf("row\n%v, want\n%v", row, want)
 	}

@@ -298,11 +298,12 @@ func TestNodeReportName(t *testing.T) {
 
 func TestEveryCELRuleHasTestCase(t *testing.T) {
 	t.Parallel()
-	// These three rules have dedicated tests.
+	// These rules have dedicated tests.
 	covered := []string{
 		ruleMessage(t, planCRD, "spec.providerName", true),
 		ruleMessage(t, reportCRD, "", false),
 		ruleMessage(t, clusterCRD, "", false),
+		ruleMessage(t, clusterCRD, "spec.seal", true),
 	}
 	for _, c := range invalidPlanSpecs {
 		covered = append(covered, expectedDetail(t, planCRD, c.field, c.detail))

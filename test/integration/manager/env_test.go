@@ -119,13 +119,14 @@ func newEnvironment(etcd *framework.Etcd, api *framework.APIServer) (*environmen
 	}
 	// InstallCRDs waits until the API server serves the CRDs.
 	crds, err := envtest.InstallCRDs(api.RESTConfig(), envtest.CRDInstallOptions{
-		Paths: []string{filepath.Join(e.root, "config", "crd", "bases")}, ErrorIfPathMissing: true,
+		Paths:              []string{filepath.Join(e.root, "config", "crd", "bases"), filepath.Join(e.root, "config", "openbao-base")},
+		ErrorIfPathMissing: true,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("installing config/crd: %w", err)
 	}
 	if len(crds) != 3 {
-		return nil, fmt.Errorf("config/crd contains %d CRDs, want 3", len(crds))
+		return nil, fmt.Errorf("config contains %d CRDs, want 3", len(crds))
 	}
 	e.schemas = map[string]*apiextensionsv1.JSONSchemaProps{}
 	for _, crd := range crds {

@@ -22,6 +22,7 @@ import (
 	"github.com/baokms/baokms/internal/controller/openbaocluster"
 	"github.com/baokms/baokms/internal/identity"
 	"github.com/baokms/baokms/internal/process"
+	"github.com/baokms/baokms/internal/testutil/poll"
 )
 
 // The controller reports an OpenBao that stores the KMS keys of its host cluster. It continues to
@@ -56,17 +57,18 @@ func TestOpenBaoCircularDependency(t *testing.T) {
 			t.Errorf("the controller returned an error: %v", err)
 		}
 	})
-	// Patching an annotation triggers a reconciliation without waiting for the resync interval.
+	// Patching an annotation triggers a reconciliation without waiting for the resync interval. The
+	// patches are infrequent, because each one makes a concurrent status update fail with a conflict.
 	waitForDegraded := func(want, detail string) {
 		t.Helper()
-		eventually(t, func(g gomega.Gomega) {
+		poll.Eventually(t, func(g gomega.Gomega) {
 			touch := fmt.Appendf(nil, `{"metadata":{"annotations":{"reconcile-at":"%d"}}}`, time.Now().UnixNano())
 			g.Expect(env.client.Patch(t.Context(), bao, client.RawPatch(types.MergePatchType, touch))).To(gomega.Succeed())
 			current := meta.FindStatusCondition(bao.Status.Conditions, v1alpha1.ConditionDegraded)
 			g.Expect(current).NotTo(gomega.BeNil())
 			g.Expect(string(current.Status) + " " + current.Reason + " " + current.Message).To(gomega.And(gomega.HavePrefix(want),
 				gomega.ContainSubstring(detail)))
-		})
+		}).WithPolling(3 * time.Second).Should(gomega.Succeed())
 	}
 
 	f := newFleet(t)

@@ -17,7 +17,6 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	policyv1 "k8s.io/api/policy/v1"
-	rbacv1 "k8s.io/api/rbac/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -49,12 +48,8 @@ type clusterController struct {
 
 func startClusterController(t *testing.T) *clusterController {
 	t.Helper()
-	if err := applyManifests("openbao/namespace.yaml", "openbao/role.yaml", "openbao/binding.yaml"); err != nil {
-		t.Fatal(err)
-	}
-	// testJWKSUnavailable needs this binding to be absent, and then restores it.
-	issuer := &rbacv1.ClusterRoleBinding{ObjectMeta: metav1.ObjectMeta{Name: "bao-kms-openbao-issuer"}}
-	if err := env.client.Delete(t.Context(), issuer); err != nil {
+	if err := applyManifests("openbao-base/namespace.yaml", "openbao/role.yaml", "openbao/binding.yaml",
+		"openbao/controller-policy.yaml"); err != nil {
 		t.Fatal(err)
 	}
 	controllers, err := env.api.StartControllers(t.TempDir(), "statefulset-controller", "persistentvolume-binder-controller",

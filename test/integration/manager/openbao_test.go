@@ -36,13 +36,15 @@ func TestOpenBaoCluster(t *testing.T) {
 	admins, seal := newAdminCASecret(t, "bao-admins"), newSecret("bao-seal", map[string][]byte{"2026": make([]byte, 32)})
 	createObject(t, admins)
 	createObject(t, seal)
-	testJWKSUnavailable(t)
 	t.Run("parallel", func(t *testing.T) {
 		for name, test := range map[string]func(*testing.T){
 			"prerequisites and creation order": f.testCreationOrder,
 			"external certificate":             testExternalCertificate,
 			"single pod before initialization": testSinglePodBeforeInit,
 			"volume lifecycle":                 testVolumeLifecycle,
+			"progress deadline":                testProgressDeadline,
+			"obsolete objects":                 testObsoleteObjects,
+			"foreign PVC":                      testForeignPVC,
 			"lost status":                      testLostStatus,
 			"ownership conflict":               testOwnershipConflict,
 		} {
@@ -68,6 +70,10 @@ func TestOpenBaoCluster(t *testing.T) {
 	}
 	// Events are patched only when a step fails repeatedly, which requires a running OpenBao.
 	delete(granted, openbaoNamespace+" events.k8s.io/events patch")
+	// Tokens are requested only to log in to a running OpenBao.
+	delete(granted, openbaoNamespace+" /serviceaccounts/token create")
+	// Jobs are deleted by backup retries and restores, which the node tests cover.
+	delete(granted, openbaoNamespace+" batch/jobs delete")
 	if len(granted) > 0 {
 		t.Errorf("config/openbao/role.yaml grants unused permissions: %q", slices.Sorted(maps.Keys(granted)))
 	}
@@ -82,25 +88,6 @@ func newAdminCASecret(t *testing.T, name string) *corev1.Secret {
 	return newSecret(name, map[string][]byte{"ca.crt": ca[certs.Cert]})
 }
 
-// testJWKSUnavailable checks that initialization does not start while OpenBao would be unable to
-// verify the controller's token.
-func testJWKSUnavailable(t *testing.T) {
-	c := createCluster(t, "hidden", nil)
-	waitForCondition(t, c, v1alpha1.ConditionInitialized, "False JWKSUnavailable", `cannot get path "/openid/v1/jwks"`)
-	if got := listOwnedKinds(t, c.Name); slices.Contains(got, "StatefulSet") {
-		t.Errorf("got objects %s, want no StatefulSet", got)
-	}
-	bindings, err := readManifests("openbao/binding.yaml")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, o := range bindings {
-		if err := env.client.Create(t.Context(), o); client.IgnoreAlreadyExists(err) != nil {
-			t.Fatal(err)
-		}
-	}
-}
-
 // testCreationOrder checks that the controller reports each missing prerequisite and creates
 // nothing until all are met. It then creates the StatefulSets last (behaviors 2 and 3).
 func (f *clusterController) testCreationOrder(t *testing.T) {
@@ -113,12 +100,12 @@ func (f *clusterController) testCreationOrder(t *testing.T) {
 		details []string
 		next    client.Object
 	}{
-		{"SecretMissing", []string{"ordered-admins", adminField}, newSecret("ordered-admins", nil)},
-		{"SecretInvalid", []string{"ordered-admins", adminField, "ca.crt"}, newSecret("ordered-admins", map[string][]byte{"ca.crt": {1}})},
-		{"SecretInvalid", []string{"ordered-admins", adminField, "ca.crt", "certificate"}, newAdminCASecret(t, "ordered-admins")},
 		{"SecretMissing", []string{"ordered-seal", sealField}, newSecret("ordered-seal", map[string][]byte{"2": {1}})},
 		{"SecretInvalid", []string{sealField, "1"}, newSecret("ordered-seal", map[string][]byte{"1": {1}})},
 		{"SecretInvalid", []string{sealField, "32"}, newSecret("ordered-seal", map[string][]byte{"1": make([]byte, 32)})},
+		{"SecretMissing", []string{"ordered-admins", adminField}, newSecret("ordered-admins", nil)},
+		{"SecretInvalid", []string{"ordered-admins", adminField, "ca.crt"}, newSecret("ordered-admins", map[string][]byte{"ca.crt": {1}})},
+		{"SecretInvalid", []string{"ordered-admins", adminField, "ca.crt", "certificate"}, newAdminCASecret(t, "ordered-admins")},
 		{"StorageClassMissing", []string{"ordered", "spec.storage.storageClassName"}, newStorageClass("ordered", false)},
 	} {
 		waitForCondition(t, c, v1alpha1.ConditionInitialized, "False "+step.reason, step.details...)
@@ -137,7 +124,8 @@ func (f *clusterController) testCreationOrder(t *testing.T) {
 	waitForCondition(t, c, v1alpha1.ConditionInitialized, "False Initializing")
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	const want = "secrets secrets configmaps configmaps services services serviceaccounts poddisruptionbudgets statefulsets statefulsets"
+	const want = "secrets secrets configmaps configmaps configmaps services services serviceaccounts poddisruptionbudgets " +
+		"networkpolicies networkpolicies statefulsets statefulsets"
 	if got := strings.Join(f.created, " "); got != want {
 		t.Errorf("creation order:\n%s\nwant:\n%s", got, want)
 	}
@@ -220,7 +208,7 @@ func testSinglePodBeforeInit(t *testing.T) {
 // initialized again either (behaviors 19 and 24).
 func testLostStatus(t *testing.T) {
 	for i := range 3 {
-		createObject(t, newPVC(fmt.Sprintf("data-recreated-%d", i)))
+		createObject(t, newDataPVC("recreated", i))
 	}
 	c := createCluster(t, "recreated", fields{"replicas": 1})
 	waitForCondition(t, c, v1alpha1.ConditionInitialized, "False Initializing")
@@ -250,7 +238,7 @@ func testLostStatus(t *testing.T) {
 	if got := listOwnedKinds(t, "gone"); slices.Contains(got, "StatefulSet") {
 		t.Errorf("got objects %s, want no StatefulSet", got)
 	}
-	createObject(t, newPVC("data-gone-0")) // Restoring a PVC is the documented remedy.
+	createObject(t, newDataPVC("gone", 0)) // Restoring a PVC is the documented remedy.
 	waitForCondition(t, gone, v1alpha1.ConditionInitialized, "True Initialized")
 	eventually(t, func(g gomega.Gomega) {
 		set := getObject(t, &appsv1.StatefulSet{ObjectMeta: metav1.ObjectMeta{Namespace: openbaoNamespace, Name: "gone"}})
@@ -280,6 +268,19 @@ func testOwnershipConflict(t *testing.T) {
 	}
 }
 
+// testForeignPVC checks that a PVC of another installation is mounted only after it is labeled.
+func testForeignPVC(t *testing.T) {
+	pvc := createObject(t, newPVC("data-openbao-0")) // The OpenBao Helm chart uses this name.
+	c := createCluster(t, "openbao", nil)
+	waitForCondition(t, c, v1alpha1.ConditionDegraded, "True OwnershipConflict", pvc.Name, "kms.baokms.io/openbao=openbao")
+	if got := listOwnedKinds(t, c.Name); slices.Contains(got, "StatefulSet") {
+		t.Errorf("got objects %s, want no StatefulSet", got)
+	}
+	mergePatch(t, pvc, `{"metadata":{"labels":{"kms.baokms.io/openbao":"openbao"}}}`)
+	waitForCondition(t, c, v1alpha1.ConditionDegraded, "False AsExpected")
+	eventually(t, func(g gomega.Gomega) { g.Expect(listOwnedKinds(t, c.Name)).To(gomega.ContainElement("Pod")) })
+}
+
 // testVolumeLifecycle checks that PVCs are expanded to match the spec, that spec changes result in
 // valid updates, and that volumes are retained unless the policy is DeleteVolumes (behavior 4).
 func testVolumeLifecycle(t *testing.T) {
@@ -290,6 +291,8 @@ func testVolumeLifecycle(t *testing.T) {
 	fixed := createInitializedCluster(t, "fixed", fields{"storage": fields{"size": "1Gi", "storageClassName": "fixed"}})
 	mergePatch(t, fixed, `{"spec":{"storage":{"size":"2Gi"}}}`)
 	waitForCondition(t, fixed, v1alpha1.ConditionStorageReady, "False ResizeFailed", "allowVolumeExpansion")
+	mergePatch(t, fixed, `{"spec":{"storage":{"size":"1Gi"}}}`)
+	waitForCondition(t, fixed, v1alpha1.ConditionStorageReady, "True VolumesReady", "1Gi")
 
 	c := createInitializedCluster(t, "expandable",
 		fields{"storage": fields{"size": "1Gi", "storageClassName": "expandable"}, "readReplicas": fields{"replicas": 1}})
@@ -389,6 +392,12 @@ func newPVC(name string) *corev1.PersistentVolumeClaim {
 		Spec: corev1.PersistentVolumeClaimSpec{
 			AccessModes: []corev1.PersistentVolumeAccessMode{corev1.ReadWriteOnce},
 			Resources:   corev1.VolumeResourceRequirements{Requests: storageResources("1Gi")}}}
+}
+
+func newDataPVC(cluster string, ordinal int) *corev1.PersistentVolumeClaim {
+	pvc := newPVC(fmt.Sprintf("data-%s-%d", cluster, ordinal))
+	pvc.Labels = map[string]string{render.LabelCluster: cluster}
+	return pvc
 }
 
 func newPV(class string) *corev1.PersistentVolume {

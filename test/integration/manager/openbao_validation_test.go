@@ -25,6 +25,12 @@ func newCluster(namespace, name string, change fields) *unstructured.Unstructure
 
 func withAutopilot(field, value string) fields { return fields{"autopilot": fields{field: value}} }
 
+func withPods(field string, value any) fields { return fields{"pods": fields{field: value}} }
+
+func withFileAudit(options fields) fields {
+	return fields{"audit": []any{fields{"name": "a", "type": "file", "options": options}}}
+}
+
 // invalidClusterSpecs violates each validation rule of the OpenBaoCluster spec.
 var invalidClusterSpecs = []invalidSpec{
 	{"unsupported version", fields{"version": "2.5.9"}, "spec.version", celRule},
@@ -33,6 +39,18 @@ var invalidClusterSpecs = []invalidSpec{
 	{"no voters", fields{"replicas": 0}, "spec.replicas", "greater than or equal to 1"},
 	{"8 voters", fields{"replicas": 8}, "spec.replicas", "less than or equal to 7"},
 	{"51 read replicas", fields{"readReplicas": fields{"replicas": 51}}, "spec.readReplicas.replicas", "less than or equal to 50"},
+	{"reserved pod label", withPods("labels", fields{"kms.baokms.io/role": "voter"}), "spec.pods.labels", celRule},
+	{"reserved pod annotation", withPods("annotations", fields{"kms.baokms.io/image": "x"}), "spec.pods.annotations", celRule},
+	{"volume without a source", withPods("volumes", []any{fields{"name": "a"}}), "spec.pods.volumes[0]", celRule},
+	{"host volume", withPods("volumes", []any{fields{"name": "a", "hostPath": fields{"path": "/"}}}),
+		"spec.pods.volumes[0].hostPath", "unknown field"},
+	{"mount without a volume", withPods("volumeMounts", []any{fields{"name": "seal", "mountPath": "/a"}}), "spec.pods", celRule},
+	{"mount over the data", fields{"pods": fields{"volumes": []any{fields{"name": "a", "emptyDir": fields{}}},
+		"volumeMounts": []any{fields{"name": "a", "mountPath": "/openbao/data/raft"}}}}, "spec.pods.volumeMounts[0]", celRule},
+	{"audit device without a target", withFileAudit(fields{"filepath": "stdout"}), "spec.audit[0]", celRule},
+	{"audit file without stdout", withFileAudit(fields{"file_path": "/audit/log"}), "spec.audit", celRule},
+	{"audit prefix", withFileAudit(fields{"file_path": "stdout", "prefix": "a"}), "spec.audit[0].options", celRule},
+	{"raw audit log", withFileAudit(fields{"file_path": "stdout", "log_raw": "true"}), "spec.audit[0].options", celRule},
 	{"no storage", fields{"storage": nil}, "spec.storage", "Required value"},
 	{"zero size", fields{"storage": fields{"size": "0"}}, "spec.storage.size", celRule},
 	{"malformed size", fields{"storage": fields{"size": "large"}}, "spec.storage.size", "should match"},
@@ -45,7 +63,19 @@ var invalidClusterSpecs = []invalidSpec{
 	{"two seals", fields{"seal": fields{"hcl": "x", "static": fields{"secretName": "s", "key": "1"}}}, "spec.seal", celRule},
 	{"seal key with a slash", fields{"seal": fields{"static": fields{"secretName": "s", "key": "../1"}}},
 		"spec.seal.static.key", "should match"},
+	{"identical seal keys", fields{"seal": fields{"static": fields{"secretName": "s", "key": "1", "previousKey": "1"}}},
+		"spec.seal.static", celRule},
+	{"drill interval too short", fields{"restoreDrills": fields{"interval": "59s"}}, "spec.restoreDrills.interval", celRule},
 	{"no administrator auth method", fields{"init": fields{}}, "spec.init", celRule},
+	{"no snapshot store", fields{"snapshots": fields{}}, "spec.snapshots", celRule},
+	{"two snapshot stores", fields{"snapshots": fields{"claimName": "a", "s3": fields{"bucket": "backups"}}}, "spec.snapshots", celRule},
+	{"minAge in days", fields{"snapshots": fields{"claimName": "a", "minAge": "7d"}}, "spec.snapshots.minAge", celRule},
+	{"S3 endpoint with a path", fields{"snapshots": fields{"s3": fields{"bucket": "backups", "endpoint": "https://s3.example.net/a"}}},
+		"spec.snapshots.s3.endpoint", "should match"},
+	{"restore without a store", fields{"init": fields{"restore": fields{"clusterID": "0b0e7c52-6f1d-4a39-9c57-3d2a8e41f6b0"}}},
+		"spec", "init.restore requires snapshots, which locates the backups"},
+	{"ignoring all backups", fields{"init": fields{"mode": "Operator", "ignoreBackupsUpTo": "all"}},
+		"spec.init.ignoreBackupsUpTo", "should match"},
 	{"duplicate request", fields{"init": fields{"requests": []any{fields{"name": "a", "path": "x"},
 		fields{"name": "a", "path": "y"}}}}, "spec.init.requests[1]", "Duplicate value"},
 	{"reserved request name", fields{"init": fields{"requests": []any{fields{"name": "baokms-a", "path": "x"}}}},
@@ -82,7 +112,6 @@ var invalidStorageUpdates = []struct {
 	storage fields
 	field   string
 }{
-	{"smaller size", fields{"size": "10239Mi", "storageClassName": "fast"}, "spec.storage.size"},
 	{"changed class", fields{"size": "10Gi", "storageClassName": "slow"}, "spec.storage"},
 	{"removed class", fields{"size": "10Gi"}, "spec.storage"},
 }
@@ -100,11 +129,20 @@ func TestOpenBaoStorageUpdates(t *testing.T) {
 			assertRejected(t, update(c.storage), c.field, ruleMessage(t, clusterCRD, c.field, true))
 		})
 	}
-	for _, size := range []string{"10240Mi", "1Ti"} {
+	for _, size := range []string{"1Gi", "10240Mi", "1Ti"} {
 		if err := update(fields{"size": size, "storageClassName": "fast"}); err != nil {
 			t.Error(err)
 		}
 	}
+}
+
+func TestOpenBaoSealTypeIsImmutable(t *testing.T) {
+	t.Parallel()
+	created := createObject(t, newCluster("default", "seal-type", nil))
+	changed := newCluster("default", "seal-type", fields{"seal": fields{"hcl": `seal "transit" {}`}})
+	changed.SetResourceVersion(created.GetResourceVersion())
+	err := env.client.Update(t.Context(), changed, client.DryRunAll, strict)
+	assertRejected(t, err, "spec.seal", ruleMessage(t, clusterCRD, "spec.seal", true))
 }
 
 func TestOpenBaoAcceptsBoundaryValues(t *testing.T) {

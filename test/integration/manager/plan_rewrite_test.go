@@ -82,3 +82,26 @@ func TestRewriteWaitsForMigrationAPI(t *testing.T) {
 	f.updateSpec(p, func(s *v1alpha1.KMSRotationPlanSpec) { s.Rewrite.Resources = []string{"secrets"} })
 	f.waitForMigration(p)
 }
+
+func TestRewriteWaitsForEtcdSpace(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t)
+	createObject(t, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: f.nodeName(1)}})
+	f.writeReport(f.nodeName(1), f.healthyStatus(3, 7))
+	f.setNodeOwner(f.nodeName(1))
+	p := f.createPlan("plan", 1, func(s *v1alpha1.KMSRotationPlanSpec) {
+		s.Rewrite = &v1alpha1.Rewrite{Start: v1alpha1.WhenSafe, Resources: []string{"secrets"}, EtcdQuotaBytes: 64 << 10}
+	})
+	rec := &requestRecorder{}
+	f.startManager(rec.wrapConfig(env.api.RESTConfig()), nil)
+	f.waitForStatus(p, func(g gomega.Gomega, s v1alpha1.KMSRotationPlanStatus) {
+		g.Expect(conditionState(s, v1alpha1.ConditionRewritten)).To(gomega.Equal("False InsufficientSpace"))
+	})
+	for _, request := range rec.recordedRequests() {
+		if request.resource == "storageversionmigrations" && request.verb == "create" {
+			t.Error("the manager created a migration that exceeds the quota")
+		}
+	}
+	f.updateSpec(p, func(s *v1alpha1.KMSRotationPlanSpec) { s.Rewrite.EtcdQuotaBytes = 0 })
+	f.waitForMigration(p)
+}

@@ -247,7 +247,7 @@ func waitForReport(t *testing.T, node string, check func(g gomega.Gomega, o *v1a
 
 // expectReachable checks that ProviderReachable is the only condition and has the given state.
 func expectReachable(g gomega.Gomega, o *v1alpha1.KMSNodeReport, status metav1.ConditionStatus, reason string) {
-	g.Expect(o.Status.Conditions).To(gomega.HaveLen(1))
+	g.Expect(o.Status.Conditions).To(gomega.HaveLen(2))
 	g.Expect(o.Status.Conditions[0].Type).To(gomega.Equal(v1alpha1.ConditionProviderReachable))
 	g.Expect(o.Status.Conditions[0].Status).To(gomega.Equal(status))
 	g.Expect(o.Status.Conditions[0].Reason).To(gomega.Equal(reason))

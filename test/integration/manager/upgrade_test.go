@@ -7,7 +7,6 @@ import (
 	"net"
 	"net/http"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -36,9 +35,6 @@ func TestOutdatedCRDs(t *testing.T) {
 	if err := envtest.ReadCRDFiles(&files); err != nil {
 		t.Fatal(err)
 	}
-	files.CRDs = slices.DeleteFunc(files.CRDs, func(crd *apiextensionsv1.CustomResourceDefinition) bool {
-		return crd.Spec.Names.Kind == "OpenBaoCluster"
-	})
 	current := files.CRDs
 	var older []*apiextensionsv1.CustomResourceDefinition
 	for _, crd := range current {

@@ -216,6 +216,9 @@ func (n *node) assertDoctorPasses(t *testing.T, exceptions map[string]output.Res
 		if c.Reason == "certificate_expires_soon" {
 			continue // test server certificates are valid for one day
 		}
+		if strings.HasPrefix(c.ID, "apiserver.") && c.Result != output.Fail {
+			continue // most nodes in these tests have no API server
+		}
 		if want, listed := exceptions[c.ID]; listed && c.Result != want || !listed && c.Result != output.Pass {
 			t.Errorf("%s: %s %s: %s; %s", c.ID, c.Result, c.Reason, c.Message, c.NextStep)
 		}

@@ -167,6 +167,10 @@ func TestNodeReportHealth(t *testing.T) {
 		{"unreachable after being ready", func(r *v1alpha1.KMSNodeReport) {
 			r.Status.Conditions[0].Status, r.Status.Conditions[0].Message = "False", "report socket not found"
 		}, "Degraded"},
+		{"API server writes plaintext", func(r *v1alpha1.KMSNodeReport) {
+			r.Status.Conditions = append(r.Status.Conditions,
+				metav1.Condition{Type: v1alpha1.ConditionAPIServerEncrypting, Status: "False", Message: "plaintext writes"})
+		}, "Degraded"},
 		{"not ready", func(r *v1alpha1.KMSNodeReport) {
 			r.Status.Report.Readiness.Ready, r.Status.Report.Readiness.Reasons = false, []string{"status_stale", "auth_failed"}
 		}, "Degraded"},

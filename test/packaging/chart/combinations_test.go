@@ -19,8 +19,7 @@ func readFile(t *testing.T, path string) string {
 
 // Expected object keys by component. NS is a placeholder for the release namespace.
 var (
-	crdKeys = []string{"CustomResourceDefinition/kmsnodereports.kms.baokms.io",
-		"CustomResourceDefinition/kmsrotationplans.kms.baokms.io", "CustomResourceDefinition/openbaoclusters.kms.baokms.io"}
+	crdKeys     = []string{"CustomResourceDefinition/kmsnodereports.kms.baokms.io", "CustomResourceDefinition/kmsrotationplans.kms.baokms.io"}
 	managerKeys = []string{"Deployment/NS/bao-kms-manager", "ServiceAccount/NS/bao-kms-manager",
 		"PodDisruptionBudget/NS/bao-kms-manager"}
 	managerRBACKeys = []string{
@@ -44,11 +43,20 @@ var (
 		"ValidatingAdmissionPolicy/bao-kms-remote-reporters", "ValidatingAdmissionPolicyBinding/bao-kms-remote-reporters",
 	}
 	openbaoKeys = []string{
-		"Deployment/NS/bao-kms-openbao", "Service/NS/bao-kms-openbao-metrics", "ServiceAccount/NS/bao-kms-openbao",
-		"Role/NS/bao-kms-openbao", "RoleBinding/NS/bao-kms-openbao",
-		"ClusterRole/bao-kms-openbao", "ClusterRoleBinding/bao-kms-openbao", "ClusterRoleBinding/bao-kms-openbao-issuer",
+		"Deployment/baokms-openbao/bao-kms-openbao", "Service/baokms-openbao/bao-kms-openbao-metrics",
+		"ServiceAccount/baokms-openbao/bao-kms-openbao",
+		"Role/baokms-openbao/bao-kms-openbao", "RoleBinding/baokms-openbao/bao-kms-openbao",
+		"ClusterRole/bao-kms-openbao", "ClusterRoleBinding/bao-kms-openbao",
 		"ClusterRole/bao-kms-openbao-viewer", "ClusterRole/bao-kms-openbao-admin",
+		"ValidatingAdmissionPolicy/bao-kms-openbao-volumes", "ValidatingAdmissionPolicyBinding/bao-kms-openbao-volumes",
+		"ValidatingAdmissionPolicy/bao-kms-openbao-controller", "ValidatingAdmissionPolicyBinding/bao-kms-openbao-controller",
+	}
+	openbaoBaseKeys = []string{
+		"CustomResourceDefinition/openbaoclusters.kms.baokms.io", "Namespace/baokms-openbao",
+		"ClusterRole/bao-kms-openbao-token-review", "ClusterRoleBinding/bao-kms-openbao-token-review",
+		"ValidatingAdmissionPolicy/bao-kms-openbao-author", "ValidatingAdmissionPolicyBinding/bao-kms-openbao-author",
 		"ValidatingAdmissionPolicy/bao-kms-openbao-deletion", "ValidatingAdmissionPolicyBinding/bao-kms-openbao-deletion",
+		"ValidatingAdmissionPolicy/bao-kms-openbao-base-deletion", "ValidatingAdmissionPolicyBinding/bao-kms-openbao-base-deletion",
 	}
 )
 
@@ -82,7 +90,7 @@ var combinations = []struct {
 		slices.Concat(managerKeys, metricsKeys[:1])},
 	{"CRDs only", input{values: "{manager: {enabled: false}, reporter: {enabled: false}}"}, crdKeys},
 	{"OpenBaoCluster controller only", input{values: "{manager: {enabled: false}, reporter: {enabled: false}, openbao: {enabled: true}}"},
-		slices.Concat(crdKeys, openbaoKeys)},
+		slices.Concat(crdKeys, openbaoKeys, openbaoBaseKeys)},
 	{"no metrics", input{values: "manager: {metrics: {enabled: false}}"},
 		slices.Concat(crdKeys, managerKeys, managerRBACKeys, reporterKeys, reporterRoleKeys, reporterAccessKeys)},
 	{"all options", input{values: allOptions},

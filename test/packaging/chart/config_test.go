@@ -16,12 +16,13 @@ import (
 // copiedManifests lists the files in config/ that the chart contains copies of.
 var copiedManifests = []string{
 	"crd/bases/kms.baokms.io_kmsnodereports.yaml", "crd/bases/kms.baokms.io_kmsrotationplans.yaml",
-	"crd/bases/kms.baokms.io_openbaoclusters.yaml",
 	"rbac/manager-role.yaml", "rbac/manager-binding.yaml", "rbac/manager-metrics-reader.yaml", "rbac/user-roles.yaml",
 	"rbac/reporter-role.yaml", "rbac/reporter-binding.yaml", "admission/reporter-policy.yaml", "reporter/metrics.yaml",
 	"remote-reporters/remote-reporters.yaml",
-	"openbao/role.yaml", "openbao/binding.yaml", "openbao/user-roles.yaml", "openbao/deletion-policy.yaml",
-	"openbao/deployment.yaml", "openbao/service.yaml",
+	"openbao/role.yaml", "openbao/binding.yaml", "openbao/user-roles.yaml", "openbao/controller-policy.yaml",
+	"openbao/deployment.yaml", "openbao/service.yaml", "openbao/prometheus/service-monitor.yaml",
+	"openbao-base/kms.baokms.io_openbaoclusters.yaml", "openbao-base/namespace.yaml", "openbao-base/token-review.yaml",
+	"openbao-base/author-policy.yaml", "openbao-base/deletion-policy.yaml",
 }
 
 // The tests in api/v1alpha1 verify that the contents of the copies are up to date.
@@ -38,21 +39,22 @@ func TestChartContainsExpectedManifests(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := slices.Sorted(slices.Values(copiedManifests))
+	slices.Sort(found)
 	if !slices.Equal(found, want) {
 		t.Errorf("files/ contains %v, want %v", found, want)
 	}
 	crds, err := filepath.Glob(filepath.Join(root, "config", "crd", "bases", "kms.*.yaml"))
-	if err != nil || len(crds) != 3 {
-		t.Errorf("CRDs in config/crd = %v, %v; want the 3 that the chart installs", crds, err)
+	if err != nil || len(crds) != 2 {
+		t.Errorf("CRDs in config/crd = %v, %v; want the 2 that the chart installs", crds, err)
 	}
 }
 
 // A release has the same CRDs, RBAC objects and admission policies as config/. Namespaced objects
-// move to the release namespace, except for the Role for Events.
+// move to the release namespace, except for the Role for Events and the OpenBaoCluster controller.
 func TestObjectsMatchKustomize(t *testing.T) {
 	for _, namespace := range []string{systemNamespace, "keys"} {
 		all := renderObjects(t, input{namespace: namespace, release: "r",
-			values: "{remoteReporters: {enabled: true}, openbao: {enabled: true}}"})
+			values: "{remoteReporters: {enabled: true}, openbao: {enabled: true, serviceMonitor: {enabled: true, insecureSkipVerify: true}}}"})
 		want := objects{}
 		for _, file := range copiedManifests {
 			for _, o := range loadManifest(t, file) {
@@ -128,7 +130,7 @@ func stripChartFields(o *unstructured.Unstructured) *unstructured.Unstructured {
 	return o
 }
 
-// withNamespace returns a copy of o in which namespace replaces the namespaces of config/.
+// withNamespace returns a copy of o in which namespace replaces baokms-system.
 func withNamespace(o *unstructured.Unstructured, namespace string) *unstructured.Unstructured {
 	var walk func(any) any
 	walk = func(v any) any {
@@ -145,7 +147,7 @@ func withNamespace(o *unstructured.Unstructured, namespace string) *unstructured
 			return v
 		case string:
 			switch {
-			case v == systemNamespace || v == "baokms-openbao":
+			case v == systemNamespace:
 				return namespace
 			case strings.Contains(v, "system:serviceaccount:"+systemNamespace+":"):
 				return strings.Replace(v, systemNamespace, namespace, 1)
@@ -158,12 +160,13 @@ func withNamespace(o *unstructured.Unstructured, namespace string) *unstructured
 	return moved
 }
 
-// stripHelmMetadata returns the content of o without labels and the Helm resource policy.
+// stripHelmMetadata returns the content of o without labels and retention annotations.
 func stripHelmMetadata(o *unstructured.Unstructured) map[string]any {
 	o = o.DeepCopy()
 	o.SetLabels(nil)
 	annotations := o.GetAnnotations()
 	delete(annotations, "helm.sh/resource-policy")
+	delete(annotations, "argocd.argoproj.io/sync-options")
 	if len(annotations) == 0 {
 		annotations = nil
 	}
@@ -175,8 +178,8 @@ func stripHelmMetadata(o *unstructured.Unstructured) map[string]any {
 func TestCRDAnnotations(t *testing.T) {
 	for values, policy := range map[string]string{"": "keep", "crds: {keep: false}": ""} {
 		crds := renderObjects(t, input{values: values}).inGroup("apiextensions.k8s.io")
-		if len(crds) != 3 {
-			t.Fatalf("rendered %d CRDs, want 3", len(crds))
+		if len(crds) != 2 {
+			t.Fatalf("rendered %d CRDs, want 2", len(crds))
 		}
 		for key, crd := range crds {
 			if got := crd.GetAnnotations()["helm.sh/resource-policy"]; got != policy {

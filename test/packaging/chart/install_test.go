@@ -30,8 +30,8 @@ func TestAPIServerAcceptsRenderedObjects(t *testing.T) {
 			if o.GetKind() == "ServiceMonitor" {
 				continue
 			}
-			if o.GetNamespace() == "baokms-reporters" {
-				o.SetNamespace(c.namespace) // a dry run does not create the baokms-reporters namespace
+			if o.GetNamespace() == "baokms-reporters" || o.GetNamespace() == "baokms-openbao" {
+				o.SetNamespace(c.namespace) // a dry run does not create these namespaces
 			}
 			text, err := o.MarshalJSON()
 			if err != nil {
@@ -103,7 +103,7 @@ func TestReleaseLifecycle(t *testing.T) {
 
 	c.upgrade(t, "baokms", loadChart(t), "manager: {replicas: 1}")
 	want := map[string]apiextensionsv1.CustomResourceDefinition{}
-	for _, file := range copiedManifests[:3] {
+	for _, file := range copiedManifests[:2] {
 		var crd apiextensionsv1.CustomResourceDefinition
 		if err := yaml.UnmarshalStrict([]byte(readFile(t, filepath.Join(chartPath, "files", file))), &crd); err != nil {
 			t.Fatal(err)

@@ -82,7 +82,7 @@ func TestCommonValues(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if o.GetKind() != "CustomResourceDefinition" && (!strings.HasPrefix(o.GetName(), "keys-") ||
+		if o.GetKind() != "CustomResourceDefinition" && o.GetKind() != "Namespace" && (!strings.HasPrefix(o.GetName(), "keys-") ||
 			strings.Contains(string(doc), ":bao-kms-")) {
 			t.Errorf("%s does not use the name prefix: %s", key, doc)
 		}

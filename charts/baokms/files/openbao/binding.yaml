@@ -31,18 +31,3 @@ subjects:
   - kind: ServiceAccount
     name: bao-kms-openbao
     namespace: baokms-openbao
----
-# OpenBao verifies the controller's token with the API server's public signing keys (JWKS), which it
-# fetches anonymously. The keys are not sensitive.
-apiVersion: rbac.authorization.k8s.io/v1
-kind: ClusterRoleBinding
-metadata:
-  name: bao-kms-openbao-issuer
-roleRef:
-  apiGroup: rbac.authorization.k8s.io
-  kind: ClusterRole
-  name: system:service-account-issuer-discovery
-subjects:
-  - kind: Group
-    apiGroup: rbac.authorization.k8s.io
-    name: system:unauthenticated

@@ -49,10 +49,10 @@ rules:
   - ""
   resources:
   - configmaps
-  - serviceaccounts
-  - services
+  - secrets
   verbs:
   - create
+  - delete
   - get
   - list
   - patch
@@ -61,6 +61,15 @@ rules:
   - ""
   resources:
   - persistentvolumeclaims
+  verbs:
+  - delete
+  - get
+  - list
+  - patch
+  - watch
+- apiGroups:
+  - ""
+  resources:
   - pods
   verbs:
   - delete
@@ -70,10 +79,10 @@ rules:
 - apiGroups:
   - ""
   resources:
-  - secrets
+  - serviceaccounts
+  - services
   verbs:
   - create
-  - delete
   - get
   - list
   - patch
@@ -114,6 +123,7 @@ rules:
   - jobs
   verbs:
   - create
+  - delete
   - get
   - list
   - watch
@@ -147,6 +157,17 @@ rules:
   - openbaoclusters/status
   verbs:
   - update
+- apiGroups:
+  - networking.k8s.io
+  resources:
+  - networkpolicies
+  verbs:
+  - create
+  - delete
+  - get
+  - list
+  - patch
+  - watch
 - apiGroups:
   - policy
   resources:

@@ -5,6 +5,10 @@ kind: ClusterRole
 metadata:
   name: bao-kms-manager
 rules:
+- nonResourceURLs:
+  - /metrics
+  verbs:
+  - get
 - apiGroups:
   - ""
   resources:

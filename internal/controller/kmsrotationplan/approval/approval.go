@@ -18,8 +18,9 @@
 //
 // Nodes are sorted bytewise by name, and versions are in ascending order. Scans and their plans and
 // needs keep the order of the spec. The scan fields plans, afterRevision, needs and unknown are
-// omitted if empty or zero. Timestamps are RFC 3339 in UTC. Strings are escaped as by encoding/json
-// with HTML escaping disabled.
+// omitted if empty or zero, as are the fields that follow them in v1alpha1.Scan: source,
+// incomplete, prefix, outsidePrefix, encryptionConfigSHA256 and unprotected. Timestamps are RFC 3339
+// in UTC. Strings are escaped as by encoding/json with HTML escaping disabled.
 //
 // plannedAt advances whenever a node's plan changes, even to an earlier value, and when an edit to
 // approved evidence is reverted. A digest therefore never repeats, and neither an invalidated

@@ -11,6 +11,36 @@ import (
 // This file contains the rules for the APIServersAgree condition, which compares API server metrics
 // with provider reports.
 
+// providerUnused matches if no API server uses a node's provider.
+func providerUnused(e *evaluation) (reason, message string) {
+	return ReasonProviderUnused, sentenceEndingIn("The API server is not using the provider on",
+		e.nodeNames((*node).isProviderUnused),
+		"Secrets might be stored unencrypted. Verify that kube-apiserver is running with "+
+			"--encryption-provider-config, and that the file lists this provider.")
+}
+
+// isProviderUnused reports whether the provider receives no calls, or is ready although the API
+// server has none of its keys.
+func (n *node) isProviderUnused() bool {
+	if !n.hasValidReport() {
+		return false
+	}
+	return n.report.Usage.IsUnused() || n.status.Ready && n.apiServer != nil && !n.report.HasAnyKey(n.apiServer.KeyIDHashes)
+}
+
+// plaintextWrites matches if an API server stores resources unencrypted, in which case a rewrite
+// would decrypt them.
+func plaintextWrites(e *evaluation) (reason, message string) {
+	var names []string
+	for _, n := range e.nodes {
+		if n.apiServer != nil && len(n.apiServer.PlaintextResources) > 0 {
+			names = append(names, fmt.Sprintf("%s (%s)", n.name, sanitizeText(formatList(n.apiServer.PlaintextResources))))
+		}
+	}
+	return ReasonPlaintextWrites, sentenceEndingIn("Do not rewrite yet. The API server writes plaintext on", names,
+		"List the kms provider first in its EncryptionConfiguration.")
+}
+
 // otherKeyInUse matches if an API server does not encrypt with the nodes' common key.
 func otherKeyInUse(e *evaluation) (reason, message string) {
 	if e.key == nil {
@@ -24,7 +54,7 @@ func otherKeyInUse(e *evaluation) (reason, message string) {
 	}
 	return ReasonOtherKeyInUse,
 		sentenceEndingIn(fmt.Sprintf("Do not rewrite yet. The nodes have converged on %s, "+
-			"but the API server encrypts with a different key on", formatKey(*e.key)), names,
+			"but the API server has a different key on", formatKey(*e.key)), names,
 			"Wait for the API server to poll its provider, which it does about once a minute. If this "+
 				"persists, verify that its EncryptionConfiguration references the provider's socket and "+
 				"check its log for KMS errors.")
@@ -37,17 +67,12 @@ func (n *node) describeAPIServerMismatch(active report.Key) string {
 	if n.apiServer == nil {
 		return ""
 	}
-	other := "no key from this provider"
 	for _, s := range n.report.Snapshots {
-		switch {
-		case !slices.Contains(n.apiServer.KeyIDHashes, s.KeyIDHash):
-		case s.KeyIDHash != active.KeyIDHash:
+		if s.KeyIDHash != active.KeyIDHash && slices.Contains(n.apiServer.KeyIDHashes, s.KeyIDHash) {
 			return formatKey(s.Key)
-		default:
-			other = ""
 		}
 	}
-	return other
+	return ""
 }
 
 // apiServerEncryptsBelow reports whether the node's API server encrypts with a version below
@@ -101,6 +126,16 @@ func duplicateAPIServer(e *evaluation) (reason, message string) {
 	return "", ""
 }
 
+// noEncryptedWrites matches if an API server polls the provider but has not written with it. This
+// is normal in an idle cluster, so it does not block a rewrite.
+func noEncryptedWrites(e *evaluation) (reason, message string) {
+	return ReasonNoEncryptedWrites,
+		sentenceEndingIn("The API server has not encrypted an object with this provider since it loaded its configuration on",
+			e.nodeNames(func(n *node) bool { return !slices.Contains(n.apiServer.WriteKeyIDHashes, e.key.KeyIDHash) }),
+			"Either it is idle, or another provider is listed first. To confirm, create or update a Secret through that API server.")
+}
+
 func activeKeyInUse(e *evaluation) (reason, message string) {
-	return ReasonActiveKeyInUse, fmt.Sprintf("%s: the API server encrypts with %s.", e.formatAllNodes(), formatKey(*e.key))
+	return ReasonActiveKeyInUse, fmt.Sprintf("%s: the API server has encrypted objects with this provider, and its current key is %s.",
+		e.formatAllNodes(), formatKey(*e.key))
 }

@@ -6,13 +6,15 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/api/v1alpha1"
 	"github.com/baokms/baokms/internal/controller/kmsrotationplan/assess"
 )
 
 // apiServerUsing returns the report of an API server that encrypts with the given key version.
 func apiServerUsing(id string, version int) *v1alpha1.APIServerReport {
-	return &v1alpha1.APIServerReport{IDHash: "sha256:" + id, ConfigurationHash: "sha256:one", KeyIDHashes: []string{keyHash("", version)}}
+	return &v1alpha1.APIServerReport{IDHash: "sha256:" + id, ConfigurationHash: "sha256:one",
+		KeyIDHashes: []string{keyHash("", version)}, WriteKeyIDHashes: []string{keyHash("", version)}}
 }
 
 // withAPIServers gives each node an API server that uses the node's active key.
@@ -43,9 +45,16 @@ func TestAPIServersAgree(t *testing.T) {
 			func(_ *fixture, a *v1alpha1.APIServerReport) { a.KeyIDHashes = append(a.KeyIDHashes, foreign) },
 			isTrue, assess.ReasonActiveKeyInUse, ""},
 		{"one uses only another KMS plugin", func(_ *fixture, a *v1alpha1.APIServerReport) { a.KeyIDHashes[0] = foreign },
-			isFalse, assess.ReasonOtherKeyInUse, "cp-2"},
+			isFalse, assess.ReasonProviderUnused, "cp-2"},
 		{"one encrypts nothing", func(_ *fixture, a *v1alpha1.APIServerReport) { *a = v1alpha1.APIServerReport{} },
-			isFalse, assess.ReasonOtherKeyInUse, "cp-2"},
+			isFalse, assess.ReasonProviderUnused, "cp-2"},
+		{"one writes plaintext", func(_ *fixture, a *v1alpha1.APIServerReport) { a.PlaintextResources = []string{"secrets"} },
+			isFalse, assess.ReasonPlaintextWrites, "cp-2 (secrets)"},
+		{"one writes with another KMS plugin", func(_ *fixture, a *v1alpha1.APIServerReport) { a.WriteKeyIDHashes[0] = foreign },
+			isUnknown, assess.ReasonNoEncryptedWrites, "cp-2"},
+		{"one stopped polling and has no metrics", func(f *fixture, _ *v1alpha1.APIServerReport) {
+			f.nodes["cp-2"].apiServer, f.nodes["cp-2"].usage = nil, &report.Usage{State: report.UsageUnused}
+		}, isFalse, assess.ReasonProviderUnused, "cp-2"},
 		{"one has another configuration", func(_ *fixture, a *v1alpha1.APIServerReport) { a.ConfigurationHash = "sha256:two" },
 			isFalse, assess.ReasonConfigurationsDiffer, "cp-1 and cp-3"},
 		{"configuration hash unavailable", func(_ *fixture, a *v1alpha1.APIServerReport) { a.ConfigurationHash = "" },
@@ -105,4 +114,13 @@ func TestSettleTimerWaitsForAPIServers(t *testing.T) {
 	f.advance(30 * time.Second)
 	f.expectPhase(v1alpha1.RewriteSafe)
 	f.expectCondition(v1alpha1.ConditionAPIServersAgree, isUnknown, assess.ReasonMetricsUnavailable)
+}
+
+func TestIdleAPIServerDoesNotBlockRewrite(t *testing.T) {
+	f := newFixture(t).withAPIServers()
+	f.nodes["cp-2"].apiServer.WriteKeyIDHashes = nil
+	f.evaluate()
+	f.advance(6 * time.Minute)
+	f.expectCondition(v1alpha1.ConditionAPIServersAgree, isUnknown, assess.ReasonNoEncryptedWrites, "cp-2")
+	f.expectCondition(v1alpha1.ConditionRewriteSafe, isTrue, assess.ReasonSettled, v1alpha1.ConditionAPIServersAgree)
 }

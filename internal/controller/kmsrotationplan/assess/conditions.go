@@ -32,6 +32,7 @@ var conditionRules = []struct {
 		unknownIf(notConverged),
 		unknownIf(metricsUnavailable),
 		unknownIf(duplicateAPIServer),
+		unknownIf(noEncryptedWrites),
 		trueIf(activeKeyInUse),
 	)},
 	{v1alpha1.ConditionRewriteSafe, firstMatch(
@@ -46,7 +47,7 @@ var conditionRules = []struct {
 		trueIf(rewriteVerified),
 		falseIf(remoteCluster),
 		falseIf(cannotMigrate),
-		falseIf(rewriteFailed, invalidResources, rewriteInProgress),
+		falseIf(rewriteFailed, invalidResources, spaceCheckFailed, rewriteInProgress),
 		falseIf(rewriteNotSafe),
 		unknownIf(rewriteUnverified),
 	)},
@@ -98,7 +99,7 @@ var (
 	// notConvergedRules detect nodes that have not converged.
 	notConvergedRules = []rule{nodesNotReporting, nodesNotReady, rotationPending, keysDiffer, notTargetVersion}
 	// apiServerMismatchRules detect API servers whose writes a rewrite could miss.
-	apiServerMismatchRules = []rule{otherKeyInUse, configurationsDiffer}
+	apiServerMismatchRules = []rule{plaintextWrites, providerUnused, otherKeyInUse, configurationsDiffer}
 	// conflictRules block rewriting, approving and applying, regardless of any existing approval.
 	conflictRules = []rule{nodesDiverged, unexpectedNodes, keyVersionRegressed}
 	// settleBlocker returns the first result that stops the settle timer.
@@ -170,6 +171,9 @@ const (
 	ReasonNotTargetVersion = "NotTargetVersion" // the nodes' common version is not the target
 
 	ReasonActiveKeyInUse       = "ActiveKeyInUse"       // every API server uses the nodes' active key
+	ReasonPlaintextWrites      = "PlaintextWrites"      // an API server stores resources unencrypted
+	ReasonProviderUnused       = "ProviderUnused"       // no API server polls a node's provider
+	ReasonNoEncryptedWrites    = "NoEncryptedWrites"    // an API server has not written with the provider
 	ReasonOtherKeyInUse        = "OtherKeyInUse"        // an API server uses a different key
 	ReasonConfigurationsDiffer = "ConfigurationsDiffer" // the API servers have different EncryptionConfigurations
 	ReasonMetricsUnavailable   = "MetricsUnavailable"   // an API server's metrics are unavailable
@@ -185,6 +189,8 @@ const (
 	ReasonRewriting            = "Rewriting"            // a migration is pending or running
 	ReasonRewriteFailed        = "RewriteFailed"        // a migration failed
 	ReasonInvalidResources     = "InvalidResources"     // a requested resource cannot be rewritten
+	ReasonInsufficientSpace    = "InsufficientSpace"    // the migrations could exceed etcd's quota
+	ReasonEtcdSizeUnknown      = "EtcdSizeUnknown"      // the API server did not report the database size
 	ReasonNotSafe              = "NotSafe"              // the rewrite is waiting for RewriteSafe
 	ReasonRemoteCluster        = "RemoteCluster"        // the nodes belong to another cluster
 	ReasonNoMigrationAPI       = "NoMigrationAPI"       // the StorageVersionMigration API is not served
@@ -209,11 +215,14 @@ const (
 	ReasonDigestUnknown   = "DigestUnknown"   // this plan never published approvedDigest
 
 	ReasonScanMissing          = "ScanMissing"          // the evidence has no scan of the nodes' etcd cluster
+	ReasonScanIncomplete       = "ScanIncomplete"       // a scan's source might lack stored objects
 	ReasonScanTooOld           = "ScanTooOld"           // a scan might predate evidenceFrom
 	ReasonAfterRevisionMissing = "AfterRevisionMissing" // a scan of another etcd cluster has no afterRevision
 	ReasonActiveKeyNotFound    = "ActiveKeyNotFound"    // no scan found the active key in use
 	ReasonOldVersionsInUse     = "OldVersionsInUse"     // live objects require a version being retired
 	ReasonOldVersionsRetained  = "OldVersionsRetained"  // uncompacted revisions require a version being retired
+	ReasonOldVersionsExcluded  = "OldVersionsExcluded"  // values outside a scan's prefix require a version being retired
+	ReasonPlaintextFound       = "PlaintextFound"       // objects that should be encrypted are stored in plaintext
 	ReasonUnknownKeyInUse      = "UnknownKeyInUse"      // objects require a key that is in no node's registry
 	ReasonEncryptionUnknown    = "EncryptionUnknown"    // a scan found an unrecognized encryption format
 

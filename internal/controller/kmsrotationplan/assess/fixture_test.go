@@ -44,6 +44,7 @@ type fakeNode struct {
 	fingerprint    string // suffix of the configuration fingerprint
 	outsidePlan    bool   // the node reports but is not in spec.nodes
 	apiServer      *v1alpha1.APIServerReport
+	usage          *report.Usage
 	remote         bool // the Node is in a different cluster than its report
 }
 
@@ -123,7 +124,7 @@ func (m *fakeNode) buildReport(before, minEncryptionVersion int) *v1alpha1.KMSNo
 	r := &report.NodeReport{APIVersion: report.APIVersion, Kind: report.KindNodeReport, GeneratedAt: report.NewTime(m.reportedAt),
 		Provider:  report.Provider{Name: m.provider, Version: "1.0.0", Fingerprint: "cfg1." + m.fingerprint},
 		Readiness: report.Readiness{Ready: len(m.reasons) == 0, Reasons: append([]string{}, m.reasons...)},
-		Rotation:  report.Rotation{State: report.RotationUnknown}, Snapshots: []report.Snapshot{}}
+		Rotation:  report.Rotation{State: report.RotationUnknown}, Snapshots: []report.Snapshot{}, Usage: m.usage}
 	if !m.starting {
 		r.ActiveKey = &report.Key{KeyIDHash: keyHash(m.keySeed, m.active), TransitVersion: m.active}
 		r.Registry = &report.Registry{Generation: m.generation, StateHash: stateHash(m.history), Checkpoint: report.CheckpointConfirmed}

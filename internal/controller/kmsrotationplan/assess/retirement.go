@@ -407,7 +407,7 @@ func (e *evaluation) nextApprovalStep() (reason, message string) {
 	}
 	return ReasonNotApproved, joinSentences(message, fmt.Sprintf(
 		"Review the plans of %s in nodes[].retirement, and set spec.retirement.approvedDigest to %s.",
-		e.formatNodeList(), e.retirement.digest))
+		e.formatNodeList(), e.retirement.digest), e.retirement.describeScanScope())
 }
 
 // formatNodeList formats the plan's node names for use within a sentence.

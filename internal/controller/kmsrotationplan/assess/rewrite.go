@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	storagemigrationv1 "k8s.io/api/storagemigration/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -26,7 +27,20 @@ type Migrator struct {
 	ResourceErrors map[string]string
 	// Migrations contains all StorageVersionMigrations, including those of other plans.
 	Migrations []storagemigrationv1.StorageVersionMigration
+	// SpaceProblem, if set, prevents new migrations.
+	SpaceProblem *SpaceProblem
 }
+
+// SpaceProblem describes a failed check of etcd's free space.
+type SpaceProblem struct {
+	// Reason is ReasonInsufficientSpace or ReasonEtcdSizeUnknown.
+	Reason string
+	// Cause is an error message.
+	Cause string
+}
+
+// spaceRetryInterval is the time after which a failed space check is repeated.
+const spaceRetryInterval = 30 * time.Second
 
 // Migration identifies a StorageVersionMigration to create if it does not exist.
 type Migration struct {
@@ -38,9 +52,10 @@ type Migration struct {
 type rewrite struct {
 	unavailableReason string
 	status            v1alpha1.RewriteStatus
-	missing           []Migration // migrations to create
-	waiting           []string    // resources whose migration cannot start yet
-	remoteNodes       []string    // nodes that belong to another cluster
+	missing           []Migration   // migrations to create
+	waiting           []string      // resources whose migration cannot start yet
+	remoteNodes       []string      // nodes that belong to another cluster
+	spaceProblem      *SpaceProblem // set if it prevents a migration from starting
 }
 
 // evaluateRewrite returns the state of the requested rewrite, or nil if none is requested.
@@ -67,6 +82,10 @@ func (e *evaluation) evaluateRewrite(in Input) *rewrite {
 			current = previous
 		case migrator.ResourceErrors[name] != "":
 			current.Migration, current.Message = "", sanitizeText(migrator.ResourceErrors[name])
+		case canStart && migrator.SpaceProblem != nil:
+			r.spaceProblem = migrator.SpaceProblem
+			e.scheduleRequeue(e.now.Add(spaceRetryInterval))
+			continue
 		case canStart:
 			current.State = v1alpha1.MigrationPending
 			r.missing = append(r.missing, Migration{current.Migration, migrator.Resources[name]})
@@ -155,7 +174,8 @@ func rewriteVerified(e *evaluation) (reason, message string) {
 	if e.retirement == nil || e.retirement.digest == "" {
 		return "", ""
 	}
-	return ReasonRewriteVerified, "The scans in spec.retirement.evidence found no objects that use the old versions."
+	return ReasonRewriteVerified, joinSentences("The scans in spec.retirement.evidence found no objects that use the old versions.",
+		e.retirement.describeScanScope())
 }
 
 // rewriteCommand returns the command that rewrites resources without the migration API.
@@ -184,14 +204,38 @@ func cannotMigrate(e *evaluation) (reason, message string) {
 	return e.rewrite.unavailableReason, message
 }
 
+func spaceCheckFailed(e *evaluation) (reason, message string) {
+	problem, spec := e.rewrite.spaceProblem, e.plan.Spec.Rewrite
+	if problem == nil {
+		return "", ""
+	}
+	remedy := "Defragment etcd, or raise its quota and spec.rewrite.etcdQuotaBytes."
+	switch {
+	case problem.Reason == ReasonEtcdSizeUnknown:
+		remedy = "Apply config/rbac from this release and check that etcd is healthy."
+	case spec.EtcdQuotaBytes == 0:
+		remedy = "This quota is assumed. Set spec.rewrite.etcdQuotaBytes if it differs, or defragment etcd."
+	}
+	return problem.Reason, fmt.Sprintf("%s %s Alternatively, remove spec.rewrite and run %s, which can pause for compaction.",
+		sentenceWithDetail("Migrations cannot start", sanitizeText(problem.Cause)), remedy, rewriteCommand(spec.Resources...))
+}
+
+// sentenceWithDetail returns "STATEMENT: DETAIL.", or "STATEMENT." if detail is empty.
+func sentenceWithDetail(statement, detail string) string {
+	if detail == "" {
+		return statement + "."
+	}
+	return statement + ": " + detail + "."
+}
+
 func rewriteFailed(e *evaluation) (reason, message string) {
 	var failures []string
 	for _, p := range e.rewrite.status.Resources {
 		if p.State == v1alpha1.MigrationFailed {
 			failures = append(failures,
-				fmt.Sprintf("Rewriting %s failed: %s. Fix the cause, then run `kubectl delete storageversionmigrations "+
+				fmt.Sprintf("%s Fix the cause, then run `kubectl delete storageversionmigrations "+
 					"%s` so that the manager re-creates the migration, or run %s.",
-					p.Resource, p.Message, p.Migration, rewriteCommand(p.Resource)))
+					sentenceWithDetail("Rewriting "+p.Resource+" failed", p.Message), p.Migration, rewriteCommand(p.Resource)))
 		}
 	}
 	return ReasonRewriteFailed, joinLimited(failures)
@@ -219,7 +263,7 @@ func rewriteInProgress(e *evaluation) (reason, message string) {
 		case v1alpha1.MigrationPending:
 			pending = append(pending, p.Resource)
 		case v1alpha1.MigrationRunning:
-			running = append(running, fmt.Sprintf("Kubernetes is rewriting %s: %s.", p.Resource, p.Message))
+			running = append(running, sentenceWithDetail("Kubernetes is rewriting "+p.Resource, p.Message))
 		}
 	}
 	message = joinSentences(joinLimited(running), sentenceAbout(pending, "is", "are",

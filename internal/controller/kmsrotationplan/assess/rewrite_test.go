@@ -211,6 +211,12 @@ func TestRewritePreconditions(t *testing.T) {
 			delete(f.migrator.Resources, "example.org/things")
 			f.migrator.ResourceErrors = map[string]string{"example.org/things": "example.org/things: the API server has no such resource"}
 		}, isFalse, assess.ReasonInvalidResources, []string{"spec.rewrite.resources", "secrets"}, 1},
+		{"too little space", func(f *fixture) {
+			f.migrator.SpaceProblem = &assess.SpaceProblem{Reason: assess.ReasonInsufficientSpace, Cause: "etcd is full"}
+		}, isFalse, assess.ReasonInsufficientSpace, []string{"etcd is full", "assumed", "spec.rewrite.etcdQuotaBytes"}, 0},
+		{"unknown database size", func(f *fixture) {
+			f.migrator.SpaceProblem = &assess.SpaceProblem{Reason: assess.ReasonEtcdSizeUnknown, Cause: "forbidden"}
+		}, isFalse, assess.ReasonEtcdSizeUnknown, []string{"forbidden", "config/rbac"}, 0},
 		{"an unrelated migration exists", func(f *fixture) {
 			other := storagemigrationv1.StorageVersionMigration{ObjectMeta: metav1.ObjectMeta{Name: "secrets"},
 				Spec: storagemigrationv1.StorageVersionMigrationSpec{Resource: metav1.GroupResource{Resource: "secrets"}}}

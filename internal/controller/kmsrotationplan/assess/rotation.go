@@ -137,8 +137,8 @@ func notTargetVersion(e *evaluation) (reason, message string) {
 }
 
 func allAgree(e *evaluation) (reason, message string) {
-	return ReasonAllAgree, fmt.Sprintf("%s %s with %s, and nothing is pending.", e.formatAllNodes(),
-		pluralize(len(e.nodes), "encrypts", "encrypt"), formatKey(*e.key))
+	return ReasonAllAgree, fmt.Sprintf("%s %s %s as the active key, and no pending version.", e.formatAllNodes(),
+		pluralize(len(e.nodes), "reports", "report"), formatKey(*e.key))
 }
 
 // updateSettleTimer starts or continues the settle timer. The package comment lists the events that
@@ -224,8 +224,12 @@ func settleTimePending(e *evaluation) (reason, message string) {
 }
 
 func settleTimeElapsed(e *evaluation) (reason, message string) {
-	return ReasonSettled, fmt.Sprintf("%s converged at %s, and the settle time of %s has elapsed. Encrypted objects can be rewritten now.",
+	message = fmt.Sprintf("%s converged at %s, and the settle time of %s has elapsed. Encrypted objects can be rewritten now.",
 		e.formatAllNodes(), formatTime(e.convergedSince.Time), e.settleTime)
+	if !e.isTrue(v1alpha1.ConditionAPIServersAgree) {
+		message = joinSentences(message, "Encrypted writes were not observed on every API server; see APIServersAgree.")
+	}
+	return ReasonSettled, message
 }
 
 const verifyRotationHint = "Run `bao-kms-provider verify-rotation` on each affected node."
@@ -393,5 +397,5 @@ func keyVersionRegressed(e *evaluation) (reason, message string) {
 }
 
 func reportsConsistent(*evaluation) (reason, message string) {
-	return ReasonConsistent, "The node reports are consistent with the plan."
+	return ReasonConsistent, "The keys in the node reports do not conflict with each other or with the plan."
 }

@@ -82,8 +82,8 @@ func (e *evaluation) validateScans(r *retirement) (reason, message string) {
 	if len(s.known) == 0 {
 		return ReasonNotApproved, "The scans cannot be validated because no node reports its keys; see NodesReporting."
 	}
-	for _, check := range []func() (reason, message string){s.checkPresent, s.checkRevisions, s.checkActiveKey,
-		s.checkOldVersions, s.checkUnknownKeys, s.checkUnknownFormats} {
+	for _, check := range []func() (reason, message string){s.checkComplete, s.checkPresent, s.checkRevisions, s.checkActiveKey,
+		s.checkOldVersions, s.checkOutsidePrefix, s.checkUnknownKeys, s.checkUnknownFormats, s.checkPlaintext} {
 		if reason, message := check(); message != "" {
 			return reason, message
 		}
@@ -103,6 +103,16 @@ func (e *evaluation) isLocalScan(scan v1alpha1.Scan) bool {
 // hasLocalNodes reports whether any node belongs to the cluster that stores the plan.
 func (e *evaluation) hasLocalNodes() bool {
 	return slices.ContainsFunc(e.nodes, func(n *node) bool { return n.isLocal })
+}
+
+func (s *scanValidator) checkComplete() (reason, message string) {
+	for _, scan := range s.scans {
+		if scan.Incomplete != "" {
+			return ReasonScanIncomplete, fmt.Sprintf("The scan of revision %d might lack objects: %s. Scan the running datastore with %s.",
+				scan.Revision, strings.TrimRight(sanitizeText(scan.Incomplete), "."), scanCommand)
+		}
+	}
+	return "", ""
 }
 
 func (s *scanValidator) checkPresent() (reason, message string) {
@@ -181,6 +191,37 @@ func (s *scanValidator) checkOldVersions() (reason, message string) {
 	return "", ""
 }
 
+// checkOutsidePrefix finds data that --etcd-prefix excluded although it requires one of the nodes'
+// old keys. It matches by key, because an unrelated cluster can use the same provider name.
+func (s *scanValidator) checkOutsidePrefix() (reason, message string) {
+	for _, scan := range s.scans {
+		for _, k := range scan.OutsidePrefix {
+			if s.known[k.KeyIDHash] && k.TransitVersion < s.r.spec.BeforeVersion && k.Live+k.Retained > 0 {
+				return ReasonOldVersionsExcluded, fmt.Sprintf("Data outside the scanned prefix %s still uses version %d (%d live, %d "+
+					"uncompacted). Rewrite it through the API server that stores it, wait ten minutes, and scan again with %s.",
+					sanitizeText(scan.Prefix), k.TransitVersion, k.Live, k.Retained, scanCommand)
+			}
+		}
+	}
+	return "", ""
+}
+
+// checkPlaintext finds live plaintext. A rewrite that decrypted the objects also leaves no old
+// versions, and must not count as a success.
+func (s *scanValidator) checkPlaintext() (reason, message string) {
+	var found []string
+	for _, scan := range s.scans {
+		for _, u := range scan.Unprotected {
+			if u.Encryption == "identity" && u.Live > 0 {
+				found = append(found, fmt.Sprintf("%d %s", u.Live, u.Resource))
+			}
+		}
+	}
+	return ReasonPlaintextFound, sentenceEndingIn("Objects are stored in plaintext:", found,
+		"List the kms provider first on every API server, rewrite the objects, and scan again with "+scanCommand+
+			". If they are intentionally unencrypted, add --encryption-config.")
+}
+
 // checkUnknownKeys finds data that requires a key that is in no node's registry.
 func (s *scanValidator) checkUnknownKeys() (reason, message string) {
 	found, _ := s.summarizeUsage(func(n v1alpha1.ScanNeed) bool { return s.providerNames[n.ProviderName] && !s.known[n.KeyIDHash] },
@@ -243,6 +284,11 @@ func (r *retirement) describeScanConclusion() string {
 				others[n.ProviderName] = true
 			}
 		}
+		for _, k := range scan.OutsidePrefix {
+			if k.TransitVersion < r.spec.BeforeVersion && k.Live+k.Retained > 0 {
+				others[k.ProviderName] = true
+			}
+		}
 	}
 	conclusion := fmt.Sprintf("require no version of the plan's key below %d, which would allow min_decryption_version=%d in OpenBao.",
 		r.spec.BeforeVersion, r.spec.BeforeVersion)
@@ -251,5 +297,28 @@ func (r *retirement) describeScanConclusion() string {
 			"unless those belong to a different Transit key.", sanitizeText(formatList(slices.Sorted(maps.Keys(others)))))
 	}
 	return joinSentences(fmt.Sprintf("The scanned objects (etcd revision %s) %s", text.FormatList(revisions), conclusion),
-		"This result does not cover backups or other etcd clusters.")
+		r.describeScanScope())
+}
+
+// describeScanScope states what the scans covered, and which data in them this provider does not
+// protect. It accompanies every message that accepts the scans.
+func (r *retirement) describeScanScope() string {
+	var sources, unprotected []string
+	coverage := ""
+	for _, scan := range r.spec.Evidence.Scans {
+		scope := "all prefixes"
+		if scan.Prefix != "" {
+			scope = "only prefix " + scan.Prefix
+		}
+		sources = append(sources, sanitizeText(fmt.Sprintf("%s at revision %d (%s)", cmp.Or(scan.Source, "etcd"), scan.Revision, scope)))
+		for _, u := range scan.Unprotected {
+			unprotected = append(unprotected,
+				sanitizeText(fmt.Sprintf("%s (%s: %d live, %d uncompacted)", u.Resource, u.Encryption, u.Live, u.Retained)))
+		}
+		if scan.EncryptionConfigSHA256 == "" {
+			coverage = "Without --encryption-config, only Secrets and resources with encrypted objects were checked for plaintext."
+		}
+	}
+	return joinSentences(sentenceEndingIn("The scans cover", sources, "They do not cover backups or other etcd clusters."),
+		sentenceEndingIn("This provider does not protect some", unprotected, ""), coverage)
 }

@@ -43,6 +43,18 @@ func TestInvalidScansPreventDigest(t *testing.T) {
 	fromOtherEtcd := func(after int64) change {
 		return func(_ *fixture, s *v1alpha1.Scan) { s.Plans, s.Revision, s.AfterRevision = nil, 70, after }
 	}
+	addOutsidePrefix := func(key string, version int32, live, retained int64) change {
+		return func(_ *fixture, s *v1alpha1.Scan) {
+			s.Prefix = "/registry"
+			s.OutsidePrefix = []v1alpha1.ScanKey{{ProviderName: "kms", KeyIDHash: keyHash(key, int(version)),
+				TransitVersion: version, Live: live, Retained: retained}}
+		}
+	}
+	addUnprotected := func(encryption string, live, retained int64) change {
+		return func(_ *fixture, s *v1alpha1.Scan) {
+			s.Unprotected = []v1alpha1.ScanUnprotected{{Encryption: encryption, Resource: "secrets", Live: live, Retained: retained}}
+		}
+	}
 	inputChanges := func(changes ...func(assess.Input)) []func(assess.Input) { return changes }
 	for _, c := range []struct {
 		name          string
@@ -79,6 +91,15 @@ func TestInvalidScansPreventDigest(t *testing.T) {
 		{"old versions of another provider", addUsage(secretsUsing("other-kms", "other", 1, 1, 1)), nil, "", ""},
 		{"unknown key", addUsage(secretsUsing("kms", "other", 7, 1, 1)), nil, assess.ReasonUnknownKeyInUse, "version 7 (2 secrets)"},
 		{"unknown encryption", func(_ *fixture, s *v1alpha1.Scan) { s.Unknown = 2 }, nil, assess.ReasonEncryptionUnknown, ""},
+		{"incomplete source", func(_ *fixture, s *v1alpha1.Scan) { s.Incomplete = "the -wal file is missing" }, nil,
+			assess.ReasonScanIncomplete, "-wal"},
+		{"old version outside the prefix", addOutsidePrefix("", 1, 1, 0), nil, assess.ReasonOldVersionsExcluded, "/registry"},
+		{"old revision outside the prefix", addOutsidePrefix("", 2, 0, 1), nil, assess.ReasonOldVersionsExcluded, "version 2"},
+		{"active version outside the prefix", addOutsidePrefix("", 3, 1, 0), nil, "", "only prefix /registry"},
+		{"unrelated key outside the prefix", addOutsidePrefix("other", 1, 1, 0), nil, "", "only prefix /registry"},
+		{"live plaintext", addUnprotected("identity", 2, 0), nil, assess.ReasonPlaintextFound, "2 secrets"},
+		{"uncompacted plaintext", addUnprotected("identity", 0, 4), nil, "", "identity: 0 live, 4 uncompacted"},
+		{"objects of another provider", addUnprotected("aescbc", 3, 0), nil, "", "aescbc: 3 live"},
 		{"no reports", addUsage(), inputChanges(func(in assess.Input) { clear(in.Reports) }), assess.ReasonNotApproved, ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {

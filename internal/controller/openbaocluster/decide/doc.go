@@ -10,6 +10,7 @@
 //   - A cluster is initialized only if there is no evidence of an earlier initialization.
 //   - The controller stops at most one voter at a time, and only while all others are healthy. A
 //     leader steps down first.
+//   - A voter receives an unproven revision only while all voters that have it are working.
 //   - A voter is removed from Raft before its pod is deleted, and its volume is deleted last.
 //   - The cluster is never scaled down while the Raft membership is unknown.
 package decide

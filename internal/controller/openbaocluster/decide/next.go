@@ -34,6 +34,16 @@ type State struct {
 	Nodes []Node
 	// ReadReplicas contains the same information for the read replicas.
 	ReadReplicas []Node
+	// DesiredReadReplicas is the size of the read replica StatefulSet.
+	DesiredReadReplicas int
+	// Unproven means that the desired revision differs from the last one that a leader ran.
+	Unproven bool
+	// Rejected means that no node with the unproven revision was able to become the leader.
+	Rejected bool
+	// ElectionStalled means that no leader has responded for longer than an election takes.
+	ElectionStalled bool
+	// Blocked, if not empty, explains why a new pod would be unable to start.
+	Blocked string
 }
 
 // Node is the state of one StatefulSet ordinal.
@@ -44,6 +54,12 @@ type Node struct {
 	HasPod, Ready, Stable, Terminating bool
 	// Outdated means that the pod must be re-created for a new image, configuration or volume size.
 	Outdated bool
+	// Updated and LastGood mean that the pod has the desired or the last good revision.
+	Updated, LastGood bool
+	// Unverified means that an updated pod has not reported the requested OpenBao version.
+	Unverified bool
+	// Starting means that the pod was created or became unready recently and may recover by itself.
+	Starting bool
 	// HasVolume means that a PVC exists and is not being deleted. Replace means that the PVC is
 	// marked for replacement, so its data may be discarded.
 	HasVolume, Replace bool
@@ -74,6 +90,8 @@ type Step struct {
 	// Action applies to the node identified by Ordinal.
 	Action  Action
 	Ordinal int
+	// Update means that the pod that this step creates must have the desired revision.
+	Update bool
 	// Message describes the action or the cause of the wait. It is empty if Converged is true.
 	Message string
 	// Converged reports that the cluster is in the desired state.
@@ -99,6 +117,14 @@ const replaceHint = "annotate its PVC with kms.baokms.io/replace=yes"
 
 // Next returns the next step toward s.Desired. It sorts s.Nodes in place.
 func Next(s State) Step {
+	step, required := planStep(s), s.RequiredRange()
+	if s.Blocked != "" && (step.Action != NoAction || step.Ordinals != required) {
+		return Step{Ordinals: required, Message: "changes to the nodes are suspended: " + s.Blocked}
+	}
+	return step
+}
+
+func planStep(s State) Step {
 	// A StatefulSet can shrink only at its ends. Start with the highest ordinal, unless the lowest
 	// ordinals are being removed.
 	slices.SortFunc(s.Nodes, func(a, b Node) int {
@@ -115,17 +141,17 @@ func Next(s State) Step {
 			return p.waitStep("node %d is terminating; if its machine is permanently lost, "+replaceHint, n.Ordinal)
 		}
 	}
-	// Restarting a failing node costs no availability, and the new configuration may fix it.
-	for _, n := range s.Nodes {
-		if n.HasPod && n.Outdated && !n.Ready && !n.Terminating && !n.Healthy && (n.HasVolume || s.HasLeader) {
-			return p.actionStep(Restart, n, "restarting unhealthy node %d with the new configuration")
-		}
+	if step, ok := p.planRepair(); ok {
+		return step
 	}
 	if p.ordinals != s.Current {
 		return p.waitStep("restoring the pods of existing cluster members")
 	}
 	if !s.HasLeader {
 		return p.waitStep("waiting for a leader before changing the Raft membership")
+	}
+	if step, ok := p.planRollback(); ok {
+		return step
 	}
 	if step, ok := p.planRemoval(); ok {
 		return step
@@ -191,13 +217,21 @@ func (p planner) planRestartOrScaleUp() Step {
 		switch {
 		case n.Voter && n.isHealthyAndStable():
 			voters++
+		case n.Ready && n.Unverified:
+			return p.waitStep("waiting for node %d to report the requested version", n.Ordinal)
 		case n.Peer:
 			return p.waitStep("waiting for node %d to become a healthy voter", n.Ordinal)
 		case n.Ready && p.Desired.contains(n.Ordinal):
-			return p.waitStep("waiting for node %d to join Raft; if this takes more than a minute, its data is stale: "+replaceHint, n.Ordinal)
+			return p.waitStep("waiting for node %d to join Raft", n.Ordinal)
 		case n.HasPod && p.Desired.contains(n.Ordinal):
 			return p.waitStep("waiting for node %d to start", n.Ordinal)
 		}
+	}
+	if p.Rejected {
+		return p.waitStep("the rollout is stopped until the spec changes")
+	}
+	if p.Unproven && !p.canTryUpdate() {
+		return p.waitStep("waiting for all voter pods to start")
 	}
 	if step, ok := p.planRestart(voters); ok {
 		return step
@@ -208,14 +242,14 @@ func (p planner) planRestartOrScaleUp() Step {
 		return p.waitStep("%d of %d voters have joined", voters, p.Desired.Size)
 	case target == p.Current:
 		return Step{Ordinals: p.Current, Converged: true}
-	case p.Current.Size == 1: // A single voter has no failure tolerance to lose, so add all nodes together.
+	case p.Current.Size == 1 && !p.Unproven: // A single voter has no failure tolerance to lose, so add all nodes together.
 		return Step{Ordinals: target, Message: fmt.Sprintf("scaling up to %d nodes", target.Size)}
 	}
 	next := Range{p.Current.Start, p.Current.Size + 1}
 	if target.end() == p.Current.end() {
 		next.Start--
 	}
-	return Step{Ordinals: next, Message: fmt.Sprintf("scaling up to %d of %d nodes", next.Size, target.Size)}
+	return Step{Ordinals: next, Update: true, Message: fmt.Sprintf("scaling up to %d of %d nodes", next.Size, target.Size)}
 }
 
 // planRestart returns the next step, if any, to replace outdated pods. Read replicas go first, and
@@ -229,13 +263,16 @@ func (p planner) planRestart(voters int) (Step, bool) {
 		switch {
 		case r.Terminating:
 			return p.waitStep("read replica %d is terminating; if its machine is permanently lost, "+replaceHint, r.Ordinal), true
-		case r.HasPod && !r.Ready && !r.Outdated:
+		case r.HasPod && !r.Outdated && (!r.Ready || r.Unverified):
 			return p.waitStep("waiting for read replica %d to restart", r.Ordinal), true
 		}
 	}
+	if p.Unproven && countMissingPods(p.ReadReplicas, Range{Size: p.DesiredReadReplicas}) > 0 {
+		return p.waitStep("waiting for all read replica pods to be created"), true
+	}
 	for _, r := range p.ReadReplicas {
 		if r.HasPod && r.Outdated {
-			return p.actionStep(RestartReplica, r, "restarting read replica %d with the new configuration"), true
+			return p.updateStep(RestartReplica, r, "restarting read replica %d with the new configuration"), true
 		}
 	}
 	for _, leader := range []bool{false, true} {
@@ -250,7 +287,7 @@ func (p planner) planRestart(voters int) (Step, bool) {
 			case n.Leader && voters > 1:
 				return p.actionStep(StepDown, n, "stepping down leader node %d before restarting it"), true
 			default:
-				return p.actionStep(Restart, n, "restarting node %d with the new configuration"), true
+				return p.updateStep(Restart, n, "restarting node %d with the new configuration"), true
 			}
 		}
 	}
@@ -286,4 +323,4 @@ func (s State) allOtherVoters(except Node, predicate func(Node) bool) bool {
 }
 
 func (n Node) matchAny() bool           { return true }
-func (n Node) isHealthyAndStable() bool { return n.Healthy && n.Stable }
+func (n Node) isHealthyAndStable() bool { return n.Healthy && n.Stable && !n.Unverified }

@@ -4,11 +4,15 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
 
 	"k8s.io/apimachinery/pkg/util/version"
+
+	"github.com/baokms/baokms/internal/controller/openbaocluster/sealconfig"
 )
 
 var (
+	errImageMismatch     = errors.New("the image does not match the version")
 	errDowngrade         = errors.New("downgrades are not supported")
 	errOutageNotAccepted = errors.New("the upgrade would cause an outage")
 	errSealPluginMissing = errors.New("the seal plugin is not configured")
@@ -16,18 +20,23 @@ var (
 
 // Upgrade describes a requested version change.
 type Upgrade struct {
-	// From is the highest version that a healthy node runs, and To is the target version.
+	// From is the highest version that may have written data, and To is the target version.
 	From, To string
 	Voters   int
+	// Image is the value of spec.image.
+	Image string
 	// AcceptOutage is the value of spec.upgrade.acceptOutage.
 	AcceptOutage bool
 	// SealHCL is the value of spec.seal.hcl. It is empty for the static seal.
 	SealHCL string
 }
 
-// Validate rejects a downgrade, an outage that was not accepted and a missing seal plugin. The
-// error includes the remedy.
+// Validate rejects an image of another version, a downgrade, an outage that was not accepted and a
+// missing seal plugin. The error includes the remedy.
 func (u Upgrade) Validate() error {
+	if tag := releaseTagPattern.FindStringSubmatch(u.Image); tag != nil && IsDifferentRelease(tag[1], u.To) {
+		return fmt.Errorf("%w: spec.image is tagged %s, but spec.version is %s; change both together", errImageMismatch, tag[1], u.To)
+	}
 	from, err := version.ParseSemantic(u.From)
 	if err != nil {
 		return nil // There is no known version to compare with.
@@ -49,21 +58,38 @@ func (u Upgrade) Validate() error {
 	return ValidateSeal(u.To, u.SealHCL)
 }
 
+// releaseTagPattern captures the version in the tag of an official image or its mirror. The version
+// of any other image is verified when its first pod responds.
+var releaseTagPattern = regexp.MustCompile(`(?:^|/)openbao(?:-hsm|-ubi|-distroless)*:v?(\d+\.\d+\.\d+)`)
+
+// IsDifferentRelease reports whether a and b are both versions and differ in MAJOR.MINOR.PATCH. It
+// ignores suffixes such as +hsm.
+func IsDifferentRelease(a, b string) bool {
+	v, errA := version.ParseGeneric(a)
+	w, errB := version.ParseGeneric(b)
+	return errA == nil && errB == nil && !v.EqualTo(w)
+}
+
 // OpenBao 2.7.0 moved these built-in seals to plugins.
 var (
 	pluginVersion = version.MustParseSemantic("2.7.0")
-	pluginSeal    = regexp.MustCompile(`(?m)^\s*seal\s+"(awskms|azurekeyvault|gcpckms|ocikms|alicloudkms|pkcs11)"`)
-	pluginStanza  = regexp.MustCompile(`(?m)^\s*plugin\s+"kms"`)
+	pluginSeals   = []string{"awskms", "azurekeyvault", "gcpckms", "ocikms", "alicloudkms", "pkcs11"}
 )
 
-// ValidateSeal returns an error if OpenBao version to requires a plugin for the seal in hcl and hcl
-// does not declare one.
+// ValidateSeal returns an error if hcl configures anything other than one seal, or lacks the plugin
+// that OpenBao version to requires for that seal. An empty hcl is valid.
 func ValidateSeal(to, hcl string) error {
+	if hcl == "" {
+		return nil
+	}
+	seal, err := sealconfig.Parse(hcl)
+	if err != nil {
+		return fmt.Errorf("the configuration in spec.seal.hcl is invalid: %w", err)
+	}
 	v, err := version.ParseSemantic(to)
-	m := pluginSeal.FindStringSubmatch(hcl)
-	if err != nil || m == nil || v.LessThan(pluginVersion) || pluginStanza.MatchString(hcl) {
+	if err != nil || v.LessThan(pluginVersion) || seal.HasPlugin || !slices.Contains(pluginSeals, seal.Type) {
 		return nil
 	}
 	return fmt.Errorf("%w: OpenBao %s has no built-in %s seal; add a plugin \"kms\" stanza to spec.seal.hcl before using this version",
-		errSealPluginMissing, to, m[1])
+		errSealPluginMissing, to, seal.Type)
 }

@@ -35,36 +35,22 @@ var configText string
 var configTemplate = template.Must(template.New("config").Funcs(template.FuncMap{"quote": QuoteHCL}).Parse(configText))
 
 // renderConfig returns the server configuration that all nodes share. Per-node settings are
-// environment variables.
-func renderConfig(c *v1alpha1.OpenBaoCluster, desired DesiredState) string {
-	voters := make([]string, desired.Voters)
-	for i := range voters {
-		voters[i] = PodHost(c, PodName(c, desired.StartOrdinal+i))
-	}
+// environment variables. Empty nodes join through the client Service, so scaling does not change
+// the configuration and a node joins only Raft members.
+func renderConfig(c *v1alpha1.OpenBaoCluster) string {
 	var b bytes.Buffer
 	err := configTemplate.Execute(&b, map[string]any{
-		"Name": c.Namespace + "/" + c.Name, "ServerName": ServerName(c), "Voters": voters, "Spec": c.Spec,
-		"Reloads": ReloadsCertificates(c), "TLS": mountTLS, "Data": mountData, "Seal": mountSeal,
+		"Name": c.Namespace + "/" + c.Name, "ServerName": ServerName(c), "Spec": c.Spec,
+		"Reloads": ReloadsCertificates(c), "TLS": mountTLS, "Data": mountData, "Seal": sealStanza(c.Spec.Seal),
 	})
 	if err != nil {
 		panic(err) // Only a bug in the embedded template can cause an error.
 	}
-	return b.String()
+	return b.String() + pluginConfig(c) + loggingConfig(c.Spec.Logging) + auditConfig(c.Spec.Audit)
 }
 
-// configHash returns the hash whose change restarts the pods. It excludes the retry_join blocks,
-// which only an empty node uses, so that scaling causes no restarts.
-func configHash(text string) string {
-	var kept []string
-	inRetryJoin := false
-	for line := range strings.Lines(text) {
-		inRetryJoin = inRetryJoin || strings.HasPrefix(line, "  retry_join")
-		if !inRetryJoin {
-			kept = append(kept, line)
-		}
-		inRetryJoin = inRetryJoin && line != "  }\n"
-	}
-	return fmt.Sprintf("%x", sha256.Sum256([]byte(strings.Join(kept, ""))))[:16]
+func shortHash(text string) string {
+	return fmt.Sprintf("%x", sha256.Sum256([]byte(text)))[:16]
 }
 
 // Request is an OpenBao write request that is sent during initialization.
@@ -93,6 +79,10 @@ const EmptyInitConfig = "# Nothing to initialize.\n"
 // ErrNullValue reports a JSON null in request data. HCL 1 has no null, and OpenBao may treat a
 // substitute such as an empty string differently.
 var ErrNullValue = errors.New("null is not supported; omit the value")
+
+// errEvalSource rejects the dynamic values that could copy the pod's files, such as the seal key, into
+// a request.
+var errEvalSource = errors.New("eval_source must be env, request or response; pass secrets in spec.pods.env")
 
 // InitStanza returns the HCL 1 initialize stanza that makes OpenBao initialize itself and run the
 // requests in order. If the data contains null, the error wraps ErrNullValue and identifies the
@@ -128,6 +118,9 @@ func encodeHCL(value any, path, indent string) (string, error) {
 	case nil:
 		return "", fmt.Errorf("%s: %w", path, ErrNullValue)
 	case map[string]any:
+		if source, ok := value["eval_source"]; ok && source != "env" && source != "request" && source != "response" {
+			return "", fmt.Errorf("%s: %w", path, errEvalSource)
+		}
 		var b strings.Builder
 		b.WriteString("{\n")
 		for _, key := range slices.Sorted(maps.Keys(value)) {

@@ -84,3 +84,12 @@ func TestInitStanzaRejectsNull(t *testing.T) {
 		}
 	}
 }
+
+func TestInitStanzaRestrictsDynamicValues(t *testing.T) {
+	for source, want := range map[string]error{"env": nil, "response": nil, "file": errEvalSource, "template": errEvalSource} {
+		data := map[string]any{"keys": []any{map[string]any{"eval_source": source}}}
+		if _, err := InitStanza([]Request{{Name: "a", Path: "kv/a", Data: data}}); !errors.Is(err, want) {
+			t.Errorf("eval_source %s: got error %v, want %v", source, err, want)
+		}
+	}
+}

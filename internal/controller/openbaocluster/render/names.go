@@ -17,6 +17,9 @@ const (
 	labelManager = "app.kubernetes.io/managed-by"
 )
 
+// LabelClient on a Job's pod holds the name of the cluster whose NetworkPolicy admits the pod.
+const LabelClient = "kms.baokms.io/openbao-client"
+
 // Values of labelRole.
 const (
 	roleVoter       = "voter"
@@ -29,7 +32,7 @@ func VotersName(c *v1alpha1.OpenBaoCluster) string { return c.Name }
 // ReadReplicasName returns the name of the read replica StatefulSet.
 func ReadReplicasName(c *v1alpha1.OpenBaoCluster) string { return c.Name + "-read" }
 
-// ConfigMapName returns the name of the ConfigMap that holds the server configuration.
+// ConfigMapName returns the name of the ConfigMap that holds the files for administrators.
 func ConfigMapName(c *v1alpha1.OpenBaoCluster) string { return c.Name + "-config" }
 
 // InitConfigMapName returns the name of the ConfigMap that holds the initialize stanza.

@@ -2,7 +2,9 @@ package render
 
 import (
 	"cmp"
+	"slices"
 
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	policyv1 "k8s.io/api/policy/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -36,6 +38,16 @@ type DesiredState struct {
 	// ReloaderImage is the bao-kms-manager image. It is required unless ReloadsCertificates is
 	// true.
 	ReloaderImage string
+	// LastGood, if set, provides the pod templates instead of the spec. UpdateVoters and
+	// UpdateReadReplicas override that for one StatefulSet each.
+	LastGood                         *Revision
+	UpdateVoters, UpdateReadReplicas bool
+	// Members lists, in sorted order, the pods that clients may connect to.
+	Members []string
+	// Excluded lists, in sorted order, the pods that are not serving.
+	Excluded []string
+	// ControllerNamespace is the namespace of the controller's pods.
+	ControllerNamespace string
 }
 
 // Object is a Kubernetes API object.
@@ -47,25 +59,20 @@ type Object interface {
 // Objects returns a cluster's objects in the order in which to apply them: the dependencies of the
 // pods come before the StatefulSets.
 func Objects(c *v1alpha1.OpenBaoCluster, desired DesiredState) []Object {
-	text := renderConfig(c, desired)
-	return []Object{
+	update := NewRevision(c, desired)
+	shared := []Object{
 		newConfigMap(c, ConfigMapName(c), map[string]string{
-			fileConfig:     text,
 			"login.sh":     renderScript(desired.AuthRequests),
 			"approval.hcl": desired.ApprovalPolicy,
 		}),
 		InitConfigMap(c, desired),
-		newService(c, headlessServiceName(c), corev1.ServiceSpec{
-			ClusterIP: corev1.ClusterIPNone, Selector: selector(c, ""),
-			// Peers and the controller must reach a node before it is ready.
-			PublishNotReadyAddresses: true,
-		}),
+		newHeadlessService(c),
 		newClientService(c),
-		newServiceAccount(c),
-		newDisruptionBudget(c),
-		newStatefulSet(c, desired, text, roleVoter, desired.StartOrdinal, desired.Voters),
-		newStatefulSet(c, desired, text, roleReadReplica, 0, readReplicaCount(c)),
+		ServiceAccount(c),
+		newDisruptionBudget(c, desired.Excluded),
 	}
+	return slices.Concat(
+		newServerConfigMaps(c, update, desired.LastGood), shared, newNetworkPolicies(c, desired), newStatefulSets(c, desired, update))
 }
 
 // readReplicaCount returns 0 until there is an initialized cluster to join.
@@ -107,31 +114,56 @@ func newService(c *v1alpha1.OpenBaoCluster, name string, spec corev1.ServiceSpec
 	return &corev1.Service{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Service"}, ObjectMeta: objectMeta(c, name), Spec: spec}
 }
 
-// newClientService selects all nodes, because any ready node either serves or forwards a request.
-func newClientService(c *v1alpha1.OpenBaoCluster) *corev1.Service {
-	s := newService(c, c.Name, corev1.ServiceSpec{Type: c.Spec.Service.Type, Selector: selector(c, "")})
-	s.Annotations = c.Spec.Service.Annotations
+// newHeadlessService provides the pods' DNS names and the targets of a ServiceMonitor.
+func newHeadlessService(c *v1alpha1.OpenBaoCluster) *corev1.Service {
+	s := newService(c, headlessServiceName(c), corev1.ServiceSpec{
+		ClusterIP: corev1.ClusterIPNone, Selector: selector(c, ""),
+		// Peers and the controller must reach a node before it is ready.
+		PublishNotReadyAddresses: true,
+	})
+	if c.Spec.Metrics {
+		s.Spec.Ports = append(s.Spec.Ports,
+			corev1.ServicePort{Name: "metrics", Port: portMetrics, TargetPort: intstr.FromInt32(portMetrics), Protocol: corev1.ProtocolTCP})
+	}
 	return s
 }
 
-// newServiceAccount returns an account without RBAC permissions or a mounted token. OpenBao must
-// not depend on the API server, which may be unavailable.
-func newServiceAccount(c *v1alpha1.OpenBaoCluster) *corev1.ServiceAccount {
-	return &corev1.ServiceAccount{
+// newClientService selects all healthy members, because each either serves or forwards a request.
+func newClientService(c *v1alpha1.OpenBaoCluster) *corev1.Service {
+	s := newService(c, c.Name, corev1.ServiceSpec{Type: c.Spec.Service.Type, Selector: withServingLabel(selector(c, ""))})
+	addMetadata(&s.ObjectMeta, nil, c.Spec.Service.Annotations)
+	return s
+}
+
+// ServiceAccount returns the account of the OpenBao pods and Jobs. A pod that needs an API token
+// must request it explicitly.
+func ServiceAccount(c *v1alpha1.OpenBaoCluster) *corev1.ServiceAccount {
+	account := &corev1.ServiceAccount{
 		TypeMeta:                     metav1.TypeMeta{APIVersion: "v1", Kind: "ServiceAccount"},
 		ObjectMeta:                   objectMeta(c, c.Name),
 		AutomountServiceAccountToken: new(false),
 	}
+	addMetadata(&account.ObjectMeta, c.Spec.ServiceAccount.Labels, c.Spec.ServiceAccount.Annotations)
+	return account
 }
 
 // newDisruptionBudget allows evicting one voter at a time, and always allows evicting an unhealthy
-// one.
-func newDisruptionBudget(c *v1alpha1.OpenBaoCluster) *policyv1.PodDisruptionBudget {
+// one. A voter that is not serving uses up the budget, because Kubernetes takes the expected number
+// of pods from the StatefulSet.
+func newDisruptionBudget(c *v1alpha1.OpenBaoCluster, excluded []string) *policyv1.PodDisruptionBudget {
+	voters := &metav1.LabelSelector{MatchLabels: selector(c, roleVoter)}
+	// Selecting LabelServing would not work: Kubernetes does not recompute a budget when a pod loses
+	// a label.
+	if len(excluded) > 0 {
+		voters.MatchExpressions = []metav1.LabelSelectorRequirement{
+			{Key: appsv1.StatefulSetPodNameLabel, Operator: metav1.LabelSelectorOpNotIn, Values: excluded},
+		}
+	}
 	return &policyv1.PodDisruptionBudget{
 		TypeMeta: metav1.TypeMeta{APIVersion: "policy/v1", Kind: "PodDisruptionBudget"}, ObjectMeta: objectMeta(c, c.Name),
 		Spec: policyv1.PodDisruptionBudgetSpec{
 			MaxUnavailable:             new(intstr.FromInt32(1)),
-			Selector:                   &metav1.LabelSelector{MatchLabels: selector(c, roleVoter)},
+			Selector:                   voters,
 			UnhealthyPodEvictionPolicy: new(policyv1.AlwaysAllow),
 		},
 	}

@@ -65,10 +65,10 @@ func TestObjects(t *testing.T) {
 
 // Initialization, scaling and a node's role do not affect the hash and therefore cause no restarts
 // (behavior 7 in docs/design/openbao-on-kubernetes.md).
-func TestConfigHashChangesOnlyWithServerSettings(t *testing.T) {
+func TestRevisionChangesOnlyWithServerSettings(t *testing.T) {
 	hash := func(c *v1alpha1.OpenBaoCluster, desired DesiredState, i int) string {
 		sets := statefulSets(Objects(c, desired))
-		return sets[i].Spec.Template.Annotations[annotationConfig]
+		return sets[i].Spec.Template.Annotations[AnnotationRevision]
 	}
 	initializing := newCluster("2.7.2")
 	initializing.Status.Initialized = false
@@ -81,13 +81,13 @@ func TestConfigHashChangesOnlyWithServerSettings(t *testing.T) {
 		"more voters":    hash(scaledUp, DesiredState{Voters: 4, InitConfig: EmptyInitConfig}, 0),
 	} {
 		if got != initialHash {
-			t.Errorf("%s: the configuration hash changed", name)
+			t.Errorf("%s: the revision changed", name)
 		}
 	}
 	metrics := newCluster("2.7.2")
 	metrics.Spec.Metrics = true
 	if hash(metrics, DesiredState{Voters: 3, InitConfig: EmptyInitConfig}, 0) == initialHash {
-		t.Error("enabling metrics did not change the configuration hash")
+		t.Error("enabling metrics did not change the revision")
 	}
 }
 

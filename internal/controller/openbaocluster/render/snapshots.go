@@ -1,7 +1,7 @@
 package render
 
 import (
-	"strconv"
+	"fmt"
 
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -11,13 +11,19 @@ import (
 )
 
 const (
-	// RoleSnapshot is both the role label and the OpenBao JWT role of snapshot pods.
+	// RoleSnapshot is both the role label and the OpenBao role of snapshot pods.
 	RoleSnapshot = "snapshot"
-	// AuthMount is the path of the JWT auth method that the controller and snapshot pods use.
+	// AuthMount is the path of the auth method that the controller and snapshot pods use.
 	AuthMount = "baokms-controller"
 )
 
-const mountSnapshots = "/snapshots"
+// KeyPath returns the API path of a Transit key's metadata.
+func KeyPath(key v1alpha1.KMSKey) string { return key.MountPath + "/keys/" + key.KeyName }
+
+// SnapshotJobSelector returns the labels that select a cluster's snapshot Jobs.
+func SnapshotJobSelector(c *v1alpha1.OpenBaoCluster) map[string]string {
+	return selector(c, RoleSnapshot)
+}
 
 // SnapshotCronJobName returns the name of the snapshot CronJob, which is also the name prefix of
 // all snapshot Jobs.
@@ -41,65 +47,76 @@ func SnapshotCronJob(c *v1alpha1.OpenBaoCluster, image, audience string) *batchv
 
 // SnapshotJob is like SnapshotCronJob, but returns a single Job with the given name suffix.
 func SnapshotJob(c *v1alpha1.OpenBaoCluster, name, image, audience string) *batchv1.Job {
-	o := objectMeta(c, SnapshotCronJobName(c)+"-"+name)
-	o.Labels = podLabels(c, RoleSnapshot)
-	return &batchv1.Job{
-		TypeMeta:   metav1.TypeMeta{APIVersion: "batch/v1", Kind: "Job"},
-		ObjectMeta: o,
-		Spec:       snapshotJobSpec(c, image, audience),
-	}
+	return newJob(c, SnapshotCronJobName(c)+"-"+name, RoleSnapshot, snapshotJobSpec(c, image, audience))
+}
+
+func newJob(c *v1alpha1.OpenBaoCluster, name, role string, spec batchv1.JobSpec) *batchv1.Job {
+	job := &batchv1.Job{TypeMeta: metav1.TypeMeta{APIVersion: "batch/v1", Kind: "Job"}, ObjectMeta: objectMeta(c, name), Spec: spec}
+	job.Labels = podLabels(c, role)
+	return job
 }
 
 func snapshotJobSpec(c *v1alpha1.OpenBaoCluster, image, audience string) batchv1.JobSpec {
-	return batchv1.JobSpec{
-		BackoffLimit: new(int32(2)), ActiveDeadlineSeconds: new(int64(3600)), TTLSecondsAfterFinished: new(int32(86400)),
-		Template: corev1.PodTemplateSpec{
+	args := []string{
+		"--owner=" + string(c.UID),
+		fmt.Sprintf("--keep=%d", c.Spec.Snapshots.Keep),
+		"--min-age=" + c.Spec.Snapshots.MinAge.Duration.String(),
+	}
+	for _, key := range c.Spec.KMSKeys {
+		args = append(args, "--key="+KeyPath(key))
+	}
+	spec := newStoreJobSpec(c, RoleSnapshot, image, "snapshot", args)
+	addOpenBaoAccess(c, &spec.Template, ServerName(c), audience)
+	return spec
+}
+
+// newStoreJobSpec runs a subcommand of `bao-kms-manager openbao` with access to the snapshot store.
+func newStoreJobSpec(c *v1alpha1.OpenBaoCluster, role, image, command string, args []string) batchv1.JobSpec {
+	template := corev1.PodTemplateSpec{
+		ObjectMeta: metav1.ObjectMeta{
 			// Omit the cluster label, because the Services select on it.
-			ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{labelName: "openbao-snapshot", labelRole: RoleSnapshot}},
-			Spec: corev1.PodSpec{
-				RestartPolicy: corev1.RestartPolicyNever, ServiceAccountName: c.Name,
-				AutomountServiceAccountToken: new(false), EnableServiceLinks: new(false),
-				SecurityContext: podSecurityContext(), NodeSelector: c.Spec.Pods.NodeSelector, Tolerations: c.Spec.Pods.Tolerations,
-				ImagePullSecrets: c.Spec.Pods.ImagePullSecrets,
-				Containers: []corev1.Container{{
-					Name: "snapshot", Image: image, SecurityContext: containerSecurityContext(), Resources: helperResources("1"),
-					Args: []string{
-						"openbao", "snapshot",
-						"--address", "https://" + ServerName(c) + ":8200",
-						"--server-name", ServerName(c),
-						"--ca", mountTLS + "/ca.crt",
-						"--token", "/token/token",
-						"--mount", AuthMount,
-						"--role", RoleSnapshot,
-						"--dir", mountSnapshots,
-						"--name", c.Name,
-						"--keep", strconv.Itoa(int(c.Spec.Snapshots.Keep)),
-					},
-					VolumeMounts: []corev1.VolumeMount{
-						{Name: "tls", MountPath: mountTLS, ReadOnly: true}, {Name: "token", MountPath: "/token", ReadOnly: true},
-						{Name: "snapshots", MountPath: mountSnapshots}},
-				}},
-				Volumes: []corev1.Volume{
-					{Name: "tls", VolumeSource: corev1.VolumeSource{Secret: &corev1.SecretVolumeSource{
-						SecretName:  TLSSecretName(c),
-						DefaultMode: new(int32(0o440)),
-						Items:       []corev1.KeyToPath{{Key: "ca.crt", Path: "ca.crt"}},
-					}}},
-					{Name: "token", VolumeSource: corev1.VolumeSource{Projected: &corev1.ProjectedVolumeSource{
-						DefaultMode: new(int32(0o440)),
-						Sources: []corev1.VolumeProjection{{
-							ServiceAccountToken: &corev1.ServiceAccountTokenProjection{
-								Audience:          audience,
-								Path:              "token",
-								ExpirationSeconds: new(int64(3600)),
-							},
-						}},
-					}}},
-					{Name: "snapshots", VolumeSource: corev1.VolumeSource{
-						PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: c.Spec.Snapshots.ClaimName},
-					}},
-				},
-			},
+			Labels:      map[string]string{labelName: "openbao-" + role, labelRole: role},
+			Annotations: map[string]string{annotationStore: storeHash(c)},
+		},
+		Spec: corev1.PodSpec{
+			RestartPolicy:                corev1.RestartPolicyNever,
+			ServiceAccountName:           c.Name,
+			AutomountServiceAccountToken: new(false),
+			EnableServiceLinks:           new(false),
+			Containers: []corev1.Container{{
+				Name:            role,
+				Image:           image,
+				Args:            append([]string{"openbao", command}, args...),
+				SecurityContext: containerSecurityContext(),
+				Resources:       helperResources("1"),
+			}},
 		},
 	}
+	pod, container := &template.Spec, &template.Spec.Containers[0]
+	addJobVolume(pod, container, "tmp", "/tmp", corev1.VolumeSource{EmptyDir: &corev1.EmptyDirVolumeSource{}})
+	addSnapshotStore(c, pod, container)
+	applyPodSettings(c, &template)
+	return batchv1.JobSpec{
+		BackoffLimit:            new(int32(2)),
+		ActiveDeadlineSeconds:   new(int64(3600)),
+		TTLSecondsAfterFinished: new(int32(86400)),
+		Template:                template,
+	}
+}
+
+// addOpenBaoAccess lets a Job's container connect and log in to OpenBao at host.
+func addOpenBaoAccess(c *v1alpha1.OpenBaoCluster, template *corev1.PodTemplateSpec, host, audience string) {
+	template.Labels[LabelClient] = c.Name
+	pod, container := &template.Spec, &template.Spec.Containers[0]
+	container.Args = append(container.Args,
+		fmt.Sprintf("--address=https://%s:%d", host, PortAPI),
+		"--server-name="+ServerName(c),
+		"--ca="+mountTLS+"/ca.crt",
+		"--token=/token/token")
+	addJobVolume(pod, container, volumeTLS, mountTLS, newCAVolumeSource(TLSSecretName(c)))
+	token := &corev1.ServiceAccountTokenProjection{Audience: audience, Path: "token", ExpirationSeconds: new(int64(3600))}
+	addJobVolume(pod, container, "token", "/token", corev1.VolumeSource{Projected: &corev1.ProjectedVolumeSource{
+		DefaultMode: new(int32(0o440)),
+		Sources:     []corev1.VolumeProjection{{ServiceAccountToken: token}},
+	}})
 }

@@ -32,11 +32,9 @@ const (
 	groupID = 1000
 )
 
-// annotationConfig holds the hash of a pod's server configuration.
-const annotationConfig = "kms.baokms.io/config"
-
 // AnnotationVersion and AnnotationImage record the version and image requested for a pod. The
 // container's image field is unreliable, because admission may change its registry or add a digest.
+// On a StatefulSet, they record the version and image that passed the upgrade checks.
 const (
 	AnnotationVersion = "kms.baokms.io/version"
 	AnnotationImage   = "kms.baokms.io/image"
@@ -47,7 +45,7 @@ const ContainerName = "openbao"
 
 // newStatefulSet returns the StatefulSet for a role. It starts pods in parallel, replaces them only
 // on deletion and retains their PVCs, because the controller orders these operations itself.
-func newStatefulSet(c *v1alpha1.OpenBaoCluster, desired DesiredState, config, role string, startOrdinal, replicas int) *appsv1.StatefulSet {
+func newStatefulSet(c *v1alpha1.OpenBaoCluster, template corev1.PodTemplateSpec, role string, startOrdinal, replicas int) *appsv1.StatefulSet {
 	name := VotersName(c)
 	if role == roleReadReplica {
 		name = ReadReplicasName(c)
@@ -64,25 +62,15 @@ func newStatefulSet(c *v1alpha1.OpenBaoCluster, desired DesiredState, config, ro
 				WhenDeleted: appsv1.RetainPersistentVolumeClaimRetentionPolicyType,
 				WhenScaled:  appsv1.RetainPersistentVolumeClaimRetentionPolicyType,
 			},
-			Selector: &metav1.LabelSelector{MatchLabels: selector(c, role)},
-			Template: corev1.PodTemplateSpec{
-				ObjectMeta: metav1.ObjectMeta{
-					Labels: podLabels(c, role),
-					Annotations: map[string]string{
-						annotationConfig:  configHash(config),
-						AnnotationVersion: c.Spec.Version,
-						AnnotationImage:   Image(c),
-					},
-				},
-				Spec: newPodSpec(c, desired, role),
-			},
+			Selector:             &metav1.LabelSelector{MatchLabels: selector(c, role)},
+			Template:             template,
 			VolumeClaimTemplates: []corev1.PersistentVolumeClaim{newPVCTemplate(c, role)},
 		},
 	}
 }
 
 // newPVCTemplate requests spec.storage.size. The template is immutable, so the controller overrides
-// the size when the StatefulSet already exists.
+// the size until it can re-create the StatefulSet.
 func newPVCTemplate(c *v1alpha1.OpenBaoCluster, role string) corev1.PersistentVolumeClaim {
 	return corev1.PersistentVolumeClaim{
 		ObjectMeta: metav1.ObjectMeta{Name: volumeData, Labels: podLabels(c, role)},
@@ -94,21 +82,33 @@ func newPVCTemplate(c *v1alpha1.OpenBaoCluster, role string) corev1.PersistentVo
 	}
 }
 
+func newPodTemplate(c *v1alpha1.OpenBaoCluster, desired DesiredState, role string) corev1.PodTemplateSpec {
+	template := corev1.PodTemplateSpec{
+		ObjectMeta: metav1.ObjectMeta{
+			Labels: withServingLabel(podLabels(c, role)),
+			Annotations: map[string]string{
+				AnnotationVersion: c.Spec.Version,
+				AnnotationImage:   Image(c),
+			},
+		},
+		Spec: newPodSpec(c, desired, role),
+	}
+	addMetadata(&template.ObjectMeta, nil, sealAnnotations(c.Spec.Seal))
+	applyPodSettings(c, &template)
+	applyServerSettings(c, &template.Spec, &template.Spec.Containers[0])
+	template.Spec.Affinity = newServerAffinity(c, role)
+	return template
+}
+
 func newPodSpec(c *v1alpha1.OpenBaoCluster, desired DesiredState, role string) corev1.PodSpec {
 	spec := corev1.PodSpec{
 		ServiceAccountName:            c.Name,
-		AutomountServiceAccountToken:  new(false),
+		AutomountServiceAccountToken:  new(true), // OpenBao sends TokenReviews to verify logins.
 		EnableServiceLinks:            new(false),
 		TerminationGracePeriodSeconds: new(int64(60)), // Allows a leadership transfer even on a slow disk.
-		SecurityContext:               podSecurityContext(),
-		NodeSelector:                  c.Spec.Pods.NodeSelector,
-		Tolerations:                   c.Spec.Pods.Tolerations,
-		PriorityClassName:             c.Spec.Pods.PriorityClassName,
-		ImagePullSecrets:              c.Spec.Pods.ImagePullSecrets,
-		TopologySpreadConstraints: []corev1.TopologySpreadConstraint{
-			newSpreadConstraint(c, role, corev1.LabelTopologyZone), newSpreadConstraint(c, role, corev1.LabelHostname)},
-		Containers: []corev1.Container{newServerContainer(c, role)},
-		Volumes:    podVolumes(c, role),
+		TopologySpreadConstraints:     []corev1.TopologySpreadConstraint{newSpreadConstraint(c, role, corev1.LabelTopologyZone)},
+		Containers:                    []corev1.Container{newServerContainer(c, role)},
+		Volumes:                       podVolumes(c, role),
 	}
 	if !ReloadsCertificates(c) {
 		spec.ShareProcessNamespace = new(true)
@@ -245,7 +245,7 @@ func podVolumes(c *v1alpha1.OpenBaoCluster, role string) []corev1.Volume {
 		}
 	}
 	volumes := []corev1.Volume{
-		config("config", ConfigMapName(c)),
+		config("config", ServerConfigMapName(c, renderConfig(c))),
 		secret(volumeTLS, TLSSecretName(c)),
 		{Name: "tmp", VolumeSource: corev1.VolumeSource{EmptyDir: &corev1.EmptyDirVolumeSource{}}},
 	}

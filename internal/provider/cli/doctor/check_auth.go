@@ -62,7 +62,7 @@ func (e *checkEnv) diagnoseCredentialError(err error) output.Check {
 // checkCredentialExpiry warns if a valid credential is about to expire.
 func (e *checkEnv) checkCredentialExpiry(expiry time.Time) output.Check {
 	if expiry.IsZero() {
-		return output.Check{} // The expiry of an AppRole secret ID is not known locally.
+		return newPass("the credential is readable; its expiration time is unknown")
 	}
 	remaining := expiry.Sub(e.now())
 	if a := e.config.Auth; a.Method == config.MethodCert {

@@ -33,8 +33,8 @@ func TestCredentialExpiry(t *testing.T) {
 		e.config.Auth.Cert = &config.CertAuth{MinRemainingTTL: config.Duration(24 * time.Hour)}
 		c.want.assert(t, c.name, e.checkCredentialExpiry(noon.Add(c.remaining)))
 	}
-	if f := newJWTEnv().checkCredentialExpiry(time.Time{}); resultOf(f) != output.Pass || f.Message != "" {
-		t.Errorf("unknown expiry: got %+v, want a pass without a message", f)
+	if f := newJWTEnv().checkCredentialExpiry(time.Time{}); f.Result != output.Pass || !strings.Contains(f.Message, "unknown") {
+		t.Errorf("unknown expiry: got %+v, want a pass that reports it as unknown", f)
 	}
 }
 

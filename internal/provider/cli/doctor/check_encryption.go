@@ -2,7 +2,9 @@ package doctor
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"net/url"
@@ -36,6 +38,8 @@ type encryptionConfig struct {
 		Resources []string             `yaml:"resources"`
 		Providers []encryptionProvider `yaml:"providers"`
 	} `yaml:"resources"`
+	// hash is the file's digest, in the format of the API server's metrics.
+	hash string
 }
 
 // encryptionProvider is one provider entry. Both fields are nil for other provider types.
@@ -70,26 +74,30 @@ func (c *encryptionConfig) providersFor(resource string) []encryptionProvider {
 // lets a root shell pass a root-only file to an unprivileged command. On failure it returns nil and
 // a failed check.
 func readEncryptionConfig(path string) (*encryptionConfig, output.Check) {
-	in := os.Stdin
-	if path != "-" {
-		f, err := os.Open(path)
-		if err != nil {
-			return nil, diagnoseEncryptionConfigError(err)
-		}
-		defer f.Close()
-		in = f
+	in, err := openInput(path)
+	if err != nil {
+		return nil, diagnoseEncryptionConfigError(err)
 	}
+	defer in.Close()
 	data, err := io.ReadAll(in)
 	if err != nil {
 		return nil, diagnoseEncryptionConfigError(err)
 	}
-	c := new(encryptionConfig)
+	c := &encryptionConfig{hash: fmt.Sprintf("sha256:%x", sha256.Sum256(data))}
 	if yaml.Unmarshal(data, c) != nil || len(c.Resources) == 0 { // Omit the error, which may quote an encryption key.
 		return nil, newFailure(reasonEncryptionInvalid, "the file is not a valid EncryptionConfiguration",
 			"pass the path from kube-apiserver's --encryption-provider-config flag; if this is that "+
 				"file, see the kube-apiserver log for the invalid line")
 	}
 	return c, output.Check{}
+}
+
+// openInput opens the file at path, or standard input if path is "-".
+func openInput(path string) (io.ReadCloser, error) {
+	if path == "-" {
+		return io.NopCloser(os.Stdin), nil
+	}
+	return os.Open(path)
 }
 
 func diagnoseEncryptionConfigError(err error) output.Check {
@@ -150,7 +158,7 @@ func checkEncryptionProvider(_ context.Context, e *checkEnv) output.Check {
 		return newWarning(reasonNotFirst, "another provider is listed first, so this provider only decrypts secrets",
 			"once every API server uses this file, list this provider first on every node, then rewrite the objects")
 	}
-	return output.Check{}
+	return newPass("the file lists this provider for secrets")
 }
 
 // isEndpointForSocket reports whether endpoint refers to the socket at path, directly or through a
@@ -198,5 +206,5 @@ func checkEncryptionIdentity(_ context.Context, e *checkEnv) output.Check {
 			"identity is still enabled as a fallback for reading plaintext: "+strings.Join(fallback, ", "),
 			"after all objects have been rewritten, remove identity on every node")
 	}
-	return output.Check{}
+	return newPass("the file does not list identity for any encrypted resource")
 }

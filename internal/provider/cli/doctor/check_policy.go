@@ -131,7 +131,7 @@ func checkPolicy(ctx context.Context, e *checkEnv) output.Check {
 	}
 	e.deniedOps = findDeniedOperations(capabilities, required)
 	f := evaluatePolicy(e.deniedOps, findExcessActions(capabilities, required, unnecessary))
-	if f.Result != "" || !e.backend.Session.Granted().DefaultPolicy {
+	if f.Result != output.Pass || !e.backend.Session.Granted().DefaultPolicy {
 		return f
 	}
 	return newWarning(reasonPolicyDefault,
@@ -209,7 +209,7 @@ func evaluatePolicy(missing []policy.Operation, excess []string) output.Check {
 		return newWarning(reasonPolicySurplus, "the policy unnecessarily allows the provider to "+joinWithAnd(excess),
 			usePolicy+" and remove its other policies")
 	}
-	return output.Check{}
+	return newPass("the token has the required capabilities, and no unnecessary ones on the paths that were checked")
 }
 
 // joinWithAnd formats a list as "a, b and c".

@@ -100,11 +100,11 @@ func fetchStatus(ctx context.Context, path string) (*providerStatus, error) {
 	defer client.Close()
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	response, err := client.Status(ctx)
+	response, usage, err := client.StatusWithUsage(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return &providerStatus{healthz: response.GetHealthz(), keyID: response.GetKeyId(), version: response.GetVersion()}, nil
+	return &providerStatus{healthz: response.GetHealthz(), keyID: response.GetKeyId(), version: response.GetVersion(), usage: usage}, nil
 }
 
 // diagnoseStatusError converts an error from fetchStatus into a check result.

@@ -24,6 +24,7 @@ import (
 	"github.com/baokms/baokms/internal/provider/config"
 	"github.com/baokms/baokms/internal/provider/openbao"
 	"github.com/baokms/baokms/internal/provider/registry"
+	"github.com/baokms/baokms/internal/provider/status"
 	"github.com/baokms/baokms/internal/provider/transit"
 	"github.com/baokms/baokms/internal/version"
 )
@@ -48,6 +49,9 @@ type Options struct {
 	// EncryptionConfig is the path of the API server's EncryptionConfiguration, or "-" for standard
 	// input. If it is empty, the related checks are skipped.
 	EncryptionConfig string
+	// APIServerMetrics is the path of a file with the local API server's metrics, or "-" for
+	// standard input. If it is empty, the related check is skipped.
+	APIServerMetrics string
 	// ManifestDir is the static pod directory. If it has no manifest for the configured instance,
 	// Doctor assumes that the provider runs as a service.
 	ManifestDir string
@@ -99,6 +103,7 @@ type checkEnv struct {
 // providerStatus is the running provider's Status response.
 type providerStatus struct {
 	healthz, keyID, version string
+	usage                   *status.Usage // nil if the provider does not report it
 }
 
 func newCheckEnv(o Options) *checkEnv { return &checkEnv{opts: o, now: time.Now} }
@@ -146,6 +151,8 @@ const (
 	socketKMS          = "socket.kms"
 	encryptionKMS      = "encryptionconfig.provider"
 	encryptionIdentity = "encryptionconfig.identity"
+	apiServerUsage     = "apiserver.usage"
+	apiServerWrites    = "apiserver.writes"
 	clockSkew          = "clock.skew"
 )
 
@@ -154,7 +161,7 @@ var allChecks = []string{
 	configValid, configPermissions, podVolumes, openbaoReachable, openbaoTLS, authMaterial, authLogin, authPolicy,
 	transitKey, transitProfile, transitUpsert, transitRoundTrip,
 	registryState, registryCheckpoint, registryMetadata, keyIDs, statusConsistency,
-	socketPath, socketKMS, encryptionKMS, encryptionIdentity, clockSkew,
+	socketPath, socketKMS, encryptionKMS, encryptionIdentity, apiServerUsage, apiServerWrites, clockSkew,
 }
 
 // checkTable lists all checks in execution order. Each check follows its prerequisites.
@@ -186,4 +193,7 @@ var checkTable = []check{
 
 	{encryptionKMS, output.Availability, []string{configValid}, checkEncryptionProvider},
 	{encryptionIdentity, output.Safety, []string{configValid}, checkEncryptionIdentity},
+
+	{apiServerUsage, output.Safety, []string{socketKMS}, checkAPIServerUsage},
+	{apiServerWrites, output.Safety, []string{socketKMS}, checkAPIServerWrites},
 }

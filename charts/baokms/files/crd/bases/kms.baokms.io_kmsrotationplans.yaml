@@ -262,6 +262,19 @@ spec:
                               format: int64
                               minimum: 1
                               type: integer
+                            encryptionConfigSHA256:
+                              description: |-
+                                EncryptionConfigSHA256 is the checksum of the EncryptionConfiguration that determined which
+                                resources must be encrypted. If it is empty, unprotected includes plaintext only for Secrets
+                                and for the resources in needs.
+                              maxLength: 64
+                              type: string
+                            incomplete:
+                              description: |-
+                                Incomplete is the reason why the source might lack stored objects. A scan that sets it cannot
+                                justify a retirement.
+                              maxLength: 1024
+                              type: string
                             needs:
                               description: Needs counts the objects encrypted through
                                 bao-kms-provider, by key version and resource.
@@ -317,6 +330,54 @@ spec:
                               maxItems: 2048
                               type: array
                               x-kubernetes-list-type: atomic
+                            outsidePrefix:
+                              description: |-
+                                OutsidePrefix counts the values outside the prefix that were encrypted through
+                                bao-kms-provider, for example by another API server that shares the etcd cluster.
+                              items:
+                                description: ScanKey counts the stored values that
+                                  require one Transit key version.
+                                properties:
+                                  keyIDHash:
+                                    description: KeyIDHash is the hash of the key_id,
+                                      in the same format as status.activeKeyIDHash.
+                                    maxLength: 128
+                                    minLength: 1
+                                    type: string
+                                  live:
+                                    description: Live is the number of current values.
+                                    format: int64
+                                    minimum: 0
+                                    type: integer
+                                  providerName:
+                                    description: ProviderName is the name of the provider
+                                      in the EncryptionConfiguration.
+                                    maxLength: 1024
+                                    minLength: 1
+                                    type: string
+                                  retained:
+                                    description: Retained is the number of older,
+                                      uncompacted revisions.
+                                    format: int64
+                                    minimum: 0
+                                    type: integer
+                                  transitVersion:
+                                    description: TransitVersion is the Transit key
+                                      version.
+                                    format: int32
+                                    maximum: 2147483647
+                                    minimum: 1
+                                    type: integer
+                                required:
+                                - keyIDHash
+                                - live
+                                - providerName
+                                - retained
+                                - transitVersion
+                                type: object
+                              maxItems: 2048
+                              type: array
+                              x-kubernetes-list-type: atomic
                             plans:
                               description: Plans lists the names of the KMSRotationPlans
                                 stored in the snapshot.
@@ -327,6 +388,12 @@ spec:
                               maxItems: 1024
                               type: array
                               x-kubernetes-list-type: set
+                            prefix:
+                              description: |-
+                                Prefix is the etcd key prefix to which needs and unprotected are limited. If it is empty, they
+                                include every prefix.
+                              maxLength: 512
+                              type: string
                             revision:
                               description: Revision is the etcd revision at which
                                 the snapshot was taken.
@@ -334,8 +401,8 @@ spec:
                               minimum: 1
                               type: integer
                             sha256:
-                              description: SHA256 is the checksum stored at the end
-                                of the snapshot, as 64 lowercase hexadecimal digits.
+                              description: SHA256 is the checksum of the scanned database,
+                                as 64 lowercase hexadecimal digits.
                               maxLength: 64
                               type: string
                               x-kubernetes-validations:
@@ -343,6 +410,11 @@ spec:
                                   use the snapshot checksum printed by `bao-kms-manager
                                   evidence`
                                 rule: self.matches('^[0-9a-f]{64}$')
+                            source:
+                              description: Source is the kind of data that was scanned,
+                                for example etcd-snapshot or kine-sqlite.
+                              maxLength: 64
+                              type: string
                             unknown:
                               description: |-
                                 Unknown is the number of objects with an unrecognized encryption format. Such objects might
@@ -350,6 +422,47 @@ spec:
                               format: int64
                               minimum: 0
                               type: integer
+                            unprotected:
+                              description: |-
+                                Unprotected counts the objects that should be encrypted but are stored in plaintext, and the
+                                objects that another provider encrypted.
+                              items:
+                                description: ScanUnprotected counts the objects of
+                                  one resource that bao-kms-provider did not encrypt.
+                                properties:
+                                  encryption:
+                                    description: |-
+                                      Encryption is identity for plaintext, or the type of the other provider: aescbc, aesgcm,
+                                      secretbox, kms-v1 or kms-v2.
+                                    maxLength: 64
+                                    minLength: 1
+                                    type: string
+                                  live:
+                                    description: Live is the number of current objects.
+                                    format: int64
+                                    minimum: 0
+                                    type: integer
+                                  resource:
+                                    description: Resource is the resource name used
+                                      in etcd keys, for example secrets or example.org/things.
+                                    maxLength: 512
+                                    pattern: ^[a-z0-9][-a-z0-9./]*$
+                                    type: string
+                                  retained:
+                                    description: Retained is the number of older,
+                                      uncompacted revisions.
+                                    format: int64
+                                    minimum: 0
+                                    type: integer
+                                required:
+                                - encryption
+                                - live
+                                - resource
+                                - retained
+                                type: object
+                              maxItems: 2048
+                              type: array
+                              x-kubernetes-list-type: atomic
                           required:
                           - revision
                           - sha256
@@ -375,6 +488,14 @@ spec:
                   rewrite. It requires Kubernetes 1.37 or later, and the plan must be in the cluster that
                   stores the objects.
                 properties:
+                  etcdQuotaBytes:
+                    description: |-
+                      EtcdQuotaBytes is the value of etcd's --quota-backend-bytes. Migrations start only if the
+                      database and a second copy of the resources fit within 90% of it. If unset, the manager
+                      assumes etcd's default of 2 GiB. For a database without a quota, specify its disk capacity.
+                    format: int64
+                    minimum: 1
+                    type: integer
                   resources:
                     description: |-
                       Resources lists between 1 and 64 unique encrypted resources in the format printed by

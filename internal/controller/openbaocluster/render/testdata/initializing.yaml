@@ -1,7 +1,6 @@
 ---
 apiVersion: v1
 data:
-  approval.hcl: ""
   config.hcl: |
     ui           = false
     cluster_name = "keys/bao"
@@ -35,10 +34,16 @@ data:
       prometheus_retention_time = "5m"
     }
 
+    # Holders of recovery keys can generate a root token through kubectl exec.
+    listener "unix" {
+      address                                  = "/tmp/recovery.sock"
+      disable_unauthed_generate_root_endpoints = false
+    }
+
     storage "raft" {
       path = "/openbao/data"
       retry_join {
-        leader_api_addr       = "https://bao-0.bao-internal.keys.svc:8200"
+        leader_api_addr       = "https://bao.keys.svc:8200"
         leader_tls_servername = "bao.keys.svc"
         leader_ca_cert_file   = "/openbao/tls/ca.crt"
       }
@@ -50,6 +55,19 @@ data:
       previous_key_id = "2026"
       previous_key    = "file:///openbao/seal/2026"
     }
+kind: ConfigMap
+metadata:
+  labels:
+    app.kubernetes.io/managed-by: bao-kms-manager
+    app.kubernetes.io/name: openbao
+    kms.baokms.io/openbao: bao
+    kms.baokms.io/role: server-config
+  name: bao-config-ccc9007b44f72d47
+  namespace: keys
+---
+apiVersion: v1
+data:
+  approval.hcl: ""
   login.sh: |
     bao write sys/auth/jwt - <<'REQUEST'
     {
@@ -116,6 +134,10 @@ spec:
     port: 8200
     protocol: TCP
     targetPort: 8200
+  - name: metrics
+    port: 8202
+    protocol: TCP
+    targetPort: 8202
   publishNotReadyAddresses: true
   selector:
     kms.baokms.io/openbao: bao
@@ -139,6 +161,7 @@ spec:
     targetPort: 8200
   selector:
     kms.baokms.io/openbao: bao
+    kms.baokms.io/serving: "true"
 status:
   loadBalancer: {}
 ---
@@ -175,9 +198,71 @@ status:
   disruptionsAllowed: 0
   expectedPods: 0
 ---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  labels:
+    app.kubernetes.io/managed-by: bao-kms-manager
+    app.kubernetes.io/name: openbao
+    kms.baokms.io/openbao: bao
+  name: bao
+  namespace: keys
+spec:
+  podSelector:
+    matchLabels:
+      kms.baokms.io/openbao: bao
+      kms.baokms.io/serving: "true"
+  policyTypes:
+  - Ingress
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  labels:
+    app.kubernetes.io/managed-by: bao-kms-manager
+    app.kubernetes.io/name: openbao
+    kms.baokms.io/openbao: bao
+  name: bao-internal
+  namespace: keys
+spec:
+  ingress:
+  - from:
+    - podSelector:
+        matchLabels:
+          kms.baokms.io/openbao: bao
+    ports:
+    - port: 8200
+      protocol: TCP
+    - port: 8201
+      protocol: TCP
+  - from:
+    - namespaceSelector:
+        matchLabels:
+          kubernetes.io/metadata.name: ""
+      podSelector:
+        matchLabels:
+          app.kubernetes.io/name: bao-kms-openbao
+    - podSelector:
+        matchLabels:
+          kms.baokms.io/openbao-client: bao
+    ports:
+    - port: 8200
+      protocol: TCP
+  - ports:
+    - port: 8202
+      protocol: TCP
+  podSelector:
+    matchLabels:
+      kms.baokms.io/openbao: bao
+  policyTypes:
+  - Ingress
+---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
+  annotations:
+    kms.baokms.io/image: openbao/openbao:2.7.2
+    kms.baokms.io/version: 2.7.2
   labels:
     app.kubernetes.io/managed-by: bao-kms-manager
     app.kubernetes.io/name: openbao
@@ -200,16 +285,28 @@ spec:
   template:
     metadata:
       annotations:
-        kms.baokms.io/config: bfb5a8c69aed8c78
         kms.baokms.io/image: openbao/openbao:2.7.2
+        kms.baokms.io/previous-seal-key: "2026"
+        kms.baokms.io/revision: ef6913c0c0ac9ab1
+        kms.baokms.io/seal-key: "2027"
+        kms.baokms.io/seal-type: static
         kms.baokms.io/version: 2.7.2
       labels:
         app.kubernetes.io/managed-by: bao-kms-manager
         app.kubernetes.io/name: openbao
         kms.baokms.io/openbao: bao
         kms.baokms.io/role: voter
+        kms.baokms.io/serving: "true"
     spec:
-      automountServiceAccountToken: false
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+          - labelSelector:
+              matchLabels:
+                kms.baokms.io/openbao: bao
+                kms.baokms.io/role: voter
+            topologyKey: kubernetes.io/hostname
+      automountServiceAccountToken: true
       containers:
       - args:
         - server
@@ -305,16 +402,9 @@ spec:
         maxSkew: 1
         topologyKey: topology.kubernetes.io/zone
         whenUnsatisfiable: ScheduleAnyway
-      - labelSelector:
-          matchLabels:
-            kms.baokms.io/openbao: bao
-            kms.baokms.io/role: voter
-        maxSkew: 1
-        topologyKey: kubernetes.io/hostname
-        whenUnsatisfiable: ScheduleAnyway
       volumes:
       - configMap:
-          name: bao-config
+          name: bao-config-ccc9007b44f72d47
         name: config
       - name: tls
         secret:
@@ -353,6 +443,9 @@ status:
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
+  annotations:
+    kms.baokms.io/image: openbao/openbao:2.7.2
+    kms.baokms.io/version: 2.7.2
   labels:
     app.kubernetes.io/managed-by: bao-kms-manager
     app.kubernetes.io/name: openbao
@@ -375,16 +468,30 @@ spec:
   template:
     metadata:
       annotations:
-        kms.baokms.io/config: bfb5a8c69aed8c78
         kms.baokms.io/image: openbao/openbao:2.7.2
+        kms.baokms.io/previous-seal-key: "2026"
+        kms.baokms.io/revision: ef6913c0c0ac9ab1
+        kms.baokms.io/seal-key: "2027"
+        kms.baokms.io/seal-type: static
         kms.baokms.io/version: 2.7.2
       labels:
         app.kubernetes.io/managed-by: bao-kms-manager
         app.kubernetes.io/name: openbao
         kms.baokms.io/openbao: bao
         kms.baokms.io/role: read-replica
+        kms.baokms.io/serving: "true"
     spec:
-      automountServiceAccountToken: false
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+          - podAffinityTerm:
+              labelSelector:
+                matchLabels:
+                  kms.baokms.io/openbao: bao
+                  kms.baokms.io/role: read-replica
+              topologyKey: kubernetes.io/hostname
+            weight: 100
+      automountServiceAccountToken: true
       containers:
       - args:
         - server
@@ -478,16 +585,9 @@ spec:
         maxSkew: 1
         topologyKey: topology.kubernetes.io/zone
         whenUnsatisfiable: ScheduleAnyway
-      - labelSelector:
-          matchLabels:
-            kms.baokms.io/openbao: bao
-            kms.baokms.io/role: read-replica
-        maxSkew: 1
-        topologyKey: kubernetes.io/hostname
-        whenUnsatisfiable: ScheduleAnyway
       volumes:
       - configMap:
-          name: bao-config
+          name: bao-config-ccc9007b44f72d47
         name: config
       - name: tls
         secret:

@@ -1,0 +1,65 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/baokms/baokms/internal/cli"
+	"github.com/baokms/baokms/internal/evidence"
+)
+
+// verdictFlags holds the flags that request an encryption verdict.
+type verdictFlags struct {
+	configPath string
+	ignored    []string
+}
+
+func addVerdictFlags(cmd *cobra.Command) *verdictFlags {
+	f := &verdictFlags{}
+	cmd.Flags().StringVar(&f.configPath, "encryption-config", "",
+		"`path` of the API server's EncryptionConfiguration to verify the stored data against")
+	cmd.Flags().StringSliceVar(&f.ignored, "ignore", nil,
+		"`checks` that do not affect the verdict: "+strings.Join(evidence.OptionalChecks, ", "))
+	return f
+}
+
+// loadConfig validates the flags and returns the configuration, or nil if no verdict is requested.
+func (f *verdictFlags) loadConfig(cmd *cobra.Command) (*evidence.EncryptionConfig, error) {
+	// An empty path, such as an unset variable in a script, must not skip the verdict.
+	if !cmd.Flags().Changed("encryption-config") {
+		if len(f.ignored) > 0 {
+			return nil, cli.UsageError("--ignore requires --encryption-config")
+		}
+		return nil, nil
+	}
+	for _, name := range f.ignored {
+		if !slices.Contains(evidence.OptionalChecks, name) {
+			return nil, cli.UsageError(fmt.Sprintf("--ignore: %q is not one of %s", name, strings.Join(evidence.OptionalChecks, ", ")))
+		}
+	}
+	var config *evidence.EncryptionConfig
+	content, err := os.ReadFile(f.configPath)
+	if err == nil {
+		config, err = evidence.ParseEncryptionConfig(content)
+	}
+	if err != nil {
+		return nil, cli.Exit(cli.ExitUsage, fmt.Errorf("--encryption-config: %w", err))
+	}
+	return config, nil
+}
+
+// exitWithResults returns the error that sets the exit code for the requested checks.
+func exitWithResults(results ...evidence.Result) error {
+	switch {
+	case slices.Contains(results, evidence.ResultFailed):
+		return cli.SilentExit(cli.ExitCheckFailed)
+	case slices.Contains(results, evidence.ResultUnknown):
+		return cli.SilentExit(exitInconclusive)
+	default:
+		return nil
+	}
+}

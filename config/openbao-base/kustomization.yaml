@@ -1,0 +1,17 @@
+# The objects that OpenBaoClusters need with or without the controller. Apply them before ../openbao:
+#
+#   kubectl apply --server-side -k config/openbao-base
+#
+# Deleting the CRD or the namespace deletes every OpenBaoCluster. Do not include this directory in
+# another kustomization, so that uninstalling a controller cannot remove them.
+apiVersion: kustomize.config.k8s.io/v1beta1
+kind: Kustomization
+commonAnnotations:
+  argocd.argoproj.io/sync-options: Delete=false,Prune=false
+  kustomize.toolkit.fluxcd.io/prune: disabled
+resources:
+  - kms.baokms.io_openbaoclusters.yaml
+  - namespace.yaml
+  - token-review.yaml
+  - author-policy.yaml
+  - deletion-policy.yaml

@@ -1,0 +1,130 @@
+package apiservermetrics
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+
+	dto "github.com/prometheus/client_model/go"
+)
+
+// UnknownResource replaces the resource name if the API server's metrics do not include it, as
+// before Kubernetes 1.32.
+const UnknownResource = "(unknown resource)"
+
+// resourceName matches RESOURCE or RESOURCE.GROUP.
+var resourceName = regexp.MustCompile(`^[a-z0-9][-a-z0-9.]{0,316}$`)
+
+// operations counts the successful storage operations on one resource since the API server started.
+type operations struct {
+	plaintextWrites, encryptedWrites, encryptedReads float64
+}
+
+func countOperations(f *dto.MetricFamily) map[string]operations {
+	resources := map[string]operations{}
+	for _, m := range f.GetMetric() {
+		if labelValue(m, "status") != "OK" {
+			continue
+		}
+		resource := labelValue(m, "resource")
+		if !resourceName.MatchString(resource) {
+			resource = UnknownResource
+		}
+		prefix := labelValue(m, "transformer_prefix")
+		isEncrypted := strings.HasPrefix(prefix, "k8s:enc:")
+		isWrite := labelValue(m, "transformation_type") == "to_storage"
+		counts, count := resources[resource], m.GetUntyped().GetValue()
+		switch {
+		case isEncrypted && isWrite:
+			counts.encryptedWrites += count
+		case isEncrypted:
+			counts.encryptedReads += count
+		case isWrite && (prefix == "" || prefix == "identity"):
+			counts.plaintextWrites += count
+		}
+		resources[resource] = counts
+	}
+	return resources
+}
+
+// HasReloaded reports whether the API server has loaded a changed EncryptionConfiguration since it
+// started. A reload does not reset the write counters.
+func (s *Snapshot) HasReloaded() bool { return s.reloadedAt != 0 }
+
+// PlaintextResources returns the sorted names of the resources that should be encrypted but were
+// written in plaintext at any time since the API server started.
+func (s *Snapshot) PlaintextResources() []string {
+	var names []string
+	for resource, counts := range s.resources {
+		if counts.plaintextWrites > 0 && s.isEncryptionExpected(resource) {
+			names = append(names, resource)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+// HasUnattributedPlaintext reports whether the API server counted plaintext writes without naming
+// their resource.
+func (s *Snapshot) HasUnattributedPlaintext() bool {
+	return s.resources[UnknownResource].plaintextWrites > 0
+}
+
+// isEncryptionExpected distinguishes faults from resources that the configuration intentionally
+// excludes from a wildcard, whose writes the API server counts in the same way.
+func (s *Snapshot) isEncryptionExpected(resource string) bool {
+	if resource == UnknownResource {
+		return len(s.WriteKeyIDHashes) == 0
+	}
+	counts := s.resources[resource]
+	return resource == "secrets" || counts.encryptedWrites+counts.encryptedReads > 0
+}
+
+// writeMode is how the loaded configuration stores a resource.
+type writeMode int
+
+const (
+	modeUnknown writeMode = iota
+	modePlaintext
+	modeEncrypted
+)
+
+// WriteTracker compares consecutive snapshots of one API server to attribute writes to the loaded
+// EncryptionConfiguration. The zero value is ready to use. It is not safe for concurrent use.
+type WriteTracker struct {
+	previous Snapshot
+	modes    map[string]writeMode
+}
+
+// Update records s and returns the subset of s.PlaintextResources that the loaded configuration is
+// known to write in plaintext. A resource stays in the result until the API server encrypts it,
+// reloads the configuration or restarts.
+func (t *WriteTracker) Update(s *Snapshot) []string {
+	if s.startedAt != t.previous.startedAt {
+		*t = WriteTracker{}
+	}
+	reloaded := s.reloadedAt != t.previous.reloadedAt
+	modes := map[string]writeMode{}
+	for resource, counts := range s.resources {
+		modes[resource] = nextWriteMode(t.modes[resource], t.previous.resources[resource], counts, reloaded)
+	}
+	t.previous, t.modes = *s, modes
+	return slices.DeleteFunc(s.PlaintextResources(), func(resource string) bool { return modes[resource] != modePlaintext })
+}
+
+// nextWriteMode relies on the fact that one configuration writes a resource in only one way. A write
+// that differs from the known mode therefore belongs to a new configuration. Any other write in an
+// interval with a reload could belong to either configuration.
+func nextWriteMode(mode writeMode, before, after operations, reloaded bool) writeMode {
+	switch {
+	case reloaded && mode == modeUnknown:
+		return modeUnknown
+	case mode != modePlaintext && after.plaintextWrites > before.plaintextWrites:
+		return modePlaintext
+	case mode != modeEncrypted && after.encryptedWrites > before.encryptedWrites:
+		return modeEncrypted
+	case reloaded:
+		return modeUnknown
+	}
+	return mode
+}

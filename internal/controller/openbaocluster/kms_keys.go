@@ -1,0 +1,170 @@
+package openbaocluster
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/openbao/openbao/api/v2"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/baokms/baokms/api/v1alpha1"
+	"github.com/baokms/baokms/internal/controller/openbaocluster/render"
+	"github.com/baokms/baokms/internal/controller/openbaocluster/snapshot"
+)
+
+const (
+	// keyBackupDeadline is the providers' default rotation.activationDelay, after which they may
+	// encrypt with a new key version.
+	keyBackupDeadline = 2 * time.Minute
+	// keyPollInterval leaves most of that time for the snapshot Job.
+	keyPollInterval = 30 * time.Second
+)
+
+// keysPolicyName is the policy that lets the controller and snapshot Jobs read key metadata.
+const keysPolicyName = "baokms-kms-keys"
+
+// renderKeysPolicy lists each key, because a wildcard would also match secrets in other engines.
+func renderKeysPolicy(keys []v1alpha1.KMSKey) string {
+	var blocks []string
+	for _, key := range keys {
+		blocks = append(blocks, fmt.Sprintf("path %s {\n  capabilities = [\"read\"]\n}\n", render.QuoteHCL(render.KeyPath(key))))
+	}
+	slices.Sort(blocks) // Reordering spec.kmsKeys must not require a new approval.
+	return strings.Join(blocks, "\n")
+}
+
+// reconcileKMSKeys reads the keys in spec.kmsKeys and sets status.kmsKeys and the KMSKeysReady
+// condition. It returns the digests of the latest key versions that the last snapshot lacks.
+func (rc *reconciliation) reconcileKMSKeys(ctx context.Context, leader *api.Client) []string {
+	c := rc.cluster
+	if len(c.Spec.KMSKeys) == 0 {
+		c.Status.KMSKeys = nil
+		rc.removeCondition(v1alpha1.ConditionKMSKeysReady)
+		return nil
+	}
+	rc.requeueAfter = min(rc.requeueAfter, keyPollInterval)
+	var statuses []v1alpha1.KMSKeyStatus
+	var pending []string
+	var deniedErr error
+	for _, key := range c.Spec.KMSKeys {
+		status := rc.findKeyStatus(key)
+		switch versions, err := snapshot.ReadKeyVersions(ctx, leader, render.KeyPath(key)); {
+		case isUnauthorized(err): // A key that awaits approval must not delay the backup of the others.
+			deniedErr = cmp.Or(deniedErr, err)
+		case err != nil:
+			rc.markKeysUnreadable(err)
+			return pending
+		case len(versions) == 0:
+			status.Exists, status.BackupPendingSince = false, nil
+		default:
+			latest := versions[len(versions)-1]
+			if status = rc.withLatestVersion(status, latest); status.BackupPendingSince != nil {
+				pending = append(pending, latest.Digest())
+			}
+		}
+		statuses = append(statuses, status)
+	}
+	c.Status.KMSKeys = statuses
+	if deniedErr != nil {
+		rc.markKeysUnreadable(deniedErr)
+	} else {
+		rc.setKeysCondition()
+	}
+	return pending
+}
+
+// findKeyStatus returns the recorded status of a key, or that of a key that was never found.
+func (rc *reconciliation) findKeyStatus(key v1alpha1.KMSKey) v1alpha1.KMSKeyStatus {
+	for _, status := range rc.cluster.Status.KMSKeys {
+		if status.MountPath == key.MountPath && status.KeyName == key.KeyName {
+			return status
+		}
+	}
+	return v1alpha1.KMSKeyStatus{MountPath: key.MountPath, KeyName: key.KeyName}
+}
+
+// withLatestVersion updates the status of an existing key by comparing it with the last snapshot.
+func (rc *reconciliation) withLatestVersion(status v1alpha1.KMSKeyStatus, latest snapshot.KeyVersion) v1alpha1.KMSKeyStatus {
+	status.Exists, status.LatestVersion = true, latest.Version
+	switch last := rc.cluster.Status.LastSnapshot; {
+	case rc.cluster.Spec.Snapshots == nil:
+		status.BackedUpVersion, status.BackupPendingSince = 0, nil
+	case last != nil && slices.Contains(last.KeyDigests, latest.Digest()):
+		status.BackedUpVersion, status.BackupPendingSince = latest.Version, nil
+	default:
+		if status.BackedUpVersion >= latest.Version { // The key was re-created or restored.
+			status.BackedUpVersion = 0
+		}
+		status.BackupPendingSince = cmp.Or(status.BackupPendingSince, new(metav1.NewTime(rc.now())))
+	}
+	return status
+}
+
+func (rc *reconciliation) markKeysUnreadable(err error) {
+	rc.setCondition(v1alpha1.ConditionKMSKeysReady, metav1.ConditionUnknown, reasonKeysUnreadable,
+		"A key in spec.kmsKeys cannot be read, so its new versions trigger no snapshot: %s. If access is denied, "+
+			"policy %s must allow it; see docs/openbao/backup.md.", formatError(err), keysPolicyName)
+}
+
+// setKeysCondition reports the most severe problem in status.kmsKeys.
+func (rc *reconciliation) setKeysCondition() {
+	for _, problem := range []struct{ reason, format string }{
+		{reasonKeyMissing, "Keys are missing from OpenBao: %s. Data that they encrypted is unreadable until you restore a backup; " +
+			"see docs/openbao/restore.md. Create a key only if no provider has used it."},
+		{reasonKeyNotBackedUp, "Providers may be using key versions that have no backup: %s. Check the SnapshotsReady " +
+			"condition and the snapshot Jobs; see docs/openbao/backup.md."},
+		{reasonKeyBackupPending, "Waiting for a snapshot of the latest version of %s."},
+		{reasonKeyNotCreated, "Keys have not been created yet: %s. See docs/install.md."},
+	} {
+		if names := rc.listKeysWithReason(problem.reason); names != "" {
+			rc.markFalse(v1alpha1.ConditionKMSKeysReady, problem.reason, problem.format, names)
+			return
+		}
+	}
+	if rc.cluster.Spec.Snapshots == nil {
+		rc.markTrue(v1alpha1.ConditionKMSKeysReady, reasonKeysExist, "All keys exist. They are not backed up, because spec.snapshots is unset.")
+		return
+	}
+	rc.markTrue(v1alpha1.ConditionKMSKeysReady, reasonKeysBackedUp, "All keys exist, and their latest versions are backed up.")
+}
+
+func (rc *reconciliation) listKeysWithReason(reason string) string {
+	const maxNames = 5
+	var names []string
+	for _, key := range rc.cluster.Status.KMSKeys {
+		if rc.classifyKey(key) == reason {
+			names = append(names, key.MountPath+"/"+key.KeyName)
+		}
+	}
+	if len(names) > maxNames {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:maxNames], ", "), len(names)-maxNames)
+	}
+	return strings.Join(names, ", ")
+}
+
+// classifyKey returns the condition reason for a key's problem, or an empty string.
+func (rc *reconciliation) classifyKey(key v1alpha1.KMSKeyStatus) string {
+	switch {
+	case !key.Exists && (key.LatestVersion > 0 || rc.hasPredecessor()):
+		return reasonKeyMissing
+	case !key.Exists:
+		return reasonKeyNotCreated
+	case key.BackupPendingSince == nil:
+		return ""
+	case rc.now().Sub(key.BackupPendingSince.Time) > keyBackupDeadline:
+		return reasonKeyNotBackedUp
+	}
+	return reasonKeyBackupPending
+}
+
+// hasPredecessor reports whether an earlier cluster may have held the keys: this one was restored,
+// or it shares its location with backups that the user did not choose to ignore.
+func (rc *reconciliation) hasPredecessor() bool {
+	c := rc.cluster
+	hasOtherBackups := c.Status.LastSnapshot != nil && len(c.Status.LastSnapshot.OtherClusterIDs) > 0
+	return c.Status.Restore != nil || hasOtherBackups && c.Spec.Init.IgnoreBackupsUpTo == ""
+}

@@ -1,0 +1,77 @@
+package openbaocluster
+
+import (
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/baokms/baokms/api/v1alpha1"
+	"github.com/baokms/baokms/internal/controller/openbaocluster/decide"
+)
+
+const (
+	// maxStepDowns limits the attempts to transfer leadership, because each one interrupts writes.
+	maxStepDowns = 3
+	// stepDownInterval exceeds the ten seconds for which a former leader stays out of elections.
+	stepDownInterval = 20 * time.Second
+)
+
+// updateLeaderTransfer records the outcome of the previous step-down. A successful transfer or a
+// spec change clears the record.
+func (rc *reconciliation) updateLeaderTransfer() {
+	transfer, raft := rc.cluster.Status.LeaderTransfer, rc.observed.raft
+	if transfer == nil {
+		return
+	}
+	elapsed := rc.now().Sub(transfer.LastAttemptTime.Time)
+	switch {
+	case transfer.ObservedGeneration != rc.cluster.Generation, raft != nil && raft.Leader != transfer.From && !rc.revisions.isUnproven():
+		rc.cluster.Status.LeaderTransfer = nil
+	case raft != nil && transfer.Attempts >= maxStepDowns && elapsed > stepDownInterval,
+		raft == nil && elapsed > electionGracePeriod && rc.hasOnlyStandbys():
+		transfer.Failed = true
+	}
+}
+
+// hasOnlyStandbys distinguishes a cluster without an active node from one whose active node the
+// controller cannot reach.
+func (rc *reconciliation) hasOnlyStandbys() bool {
+	for _, name := range rc.voterPodNames() {
+		if rc.podIdentity(name) != decide.IdentityOwn || !rc.observed.health[name].Standby {
+			return false
+		}
+	}
+	return len(rc.voterPodNames()) > 0
+}
+
+func (rc *reconciliation) hasLeaderTransferFailed() bool {
+	transfer := rc.cluster.Status.LeaderTransfer
+	return transfer != nil && transfer.Failed
+}
+
+// limitStepDowns turns a StepDown step into a wait if the previous attempt is recent or the transfer
+// has failed.
+func (rc *reconciliation) limitStepDowns(step decide.Step) decide.Step {
+	switch transfer := rc.cluster.Status.LeaderTransfer; {
+	case transfer == nil:
+	case step.Converged:
+		rc.cluster.Status.LeaderTransfer = nil
+	case step.Action != decide.StepDown:
+	case transfer.Failed, transfer.Attempts >= maxStepDowns, rc.now().Sub(transfer.LastAttemptTime.Time) < stepDownInterval:
+		return decide.Step{Ordinals: step.Ordinals, Message: "waiting for another voter to take over from " + transfer.From}
+	}
+	return step
+}
+
+func (rc *reconciliation) recordStepDown(leader string) {
+	transfer := &v1alpha1.LeaderTransferStatus{
+		From:               leader,
+		ObservedGeneration: rc.cluster.Generation,
+		Attempts:           1,
+		LastAttemptTime:    metav1.NewTime(rc.now()),
+	}
+	if previous := rc.cluster.Status.LeaderTransfer; previous != nil {
+		transfer.Attempts += previous.Attempts
+	}
+	rc.cluster.Status.LeaderTransfer = transfer
+}

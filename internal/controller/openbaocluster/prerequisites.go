@@ -1,0 +1,200 @@
+package openbaocluster
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	storagev1 "k8s.io/api/storage/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	"github.com/baokms/baokms/api/v1alpha1"
+	"github.com/baokms/baokms/internal/controller/openbaocluster/certs"
+	"github.com/baokms/baokms/internal/controller/openbaocluster/render"
+)
+
+const (
+	reasonPrerequisitesMet = "PrerequisitesMet"
+	reasonCAExpiring       = "CAExpiring"
+)
+
+// Names in status.certificates.
+const (
+	certificateServing = "serving"
+	certificateCA      = "tls-ca"
+	certificateNextCA  = "next-tls-ca"
+	certificateAdminCA = "admin-ca"
+)
+
+// minCAValidity is the remaining validity of a CA below which the cluster is Degraded.
+const minCAValidity = 14 * 24 * time.Hour
+
+// checkPrerequisites returns the first unmet prerequisite of an uninitialized cluster, or nil.
+func (rc *reconciliation) checkPrerequisites(ctx context.Context) (*initWait, error) {
+	if _, problem, err := rc.checkSeal(ctx); problem != nil || err != nil || rc.observed.voters != nil {
+		return problem, err
+	}
+	if problem, err := rc.checkAdminCASecret(ctx); problem != nil || err != nil {
+		return problem, err
+	}
+	return rc.checkStorageClass(ctx)
+}
+
+func (rc *reconciliation) checkAdminCASecret(ctx context.Context) (*initWait, error) {
+	const field = "spec.init.adminCASecretName"
+	name := rc.cluster.Spec.Init.AdminCASecretName
+	if name == "" || len(rc.observed.pvcs) > 0 || rc.cluster.Spec.Init.Restore != nil {
+		return nil, nil // Existing data already has an auth method for administrators.
+	}
+	data, problem, err := rc.readRequiredSecret(ctx, field, name, certs.CA)
+	if problem != nil || err != nil {
+		return problem, err
+	}
+	if err := certs.ValidateAdminCA(data[certs.CA], rc.now()); err != nil {
+		return newInitWait(reasonSecretInvalid, "Key %s in Secret %s (%s) is invalid: %s.", certs.CA, name, field, err), nil
+	}
+	return nil, nil
+}
+
+// readRequiredSecret returns the data of the Secret that a spec field names, or a problem if the Secret
+// or one of keys is missing.
+func (rc *reconciliation) readRequiredSecret(
+	ctx context.Context, field, name string, keys ...string,
+) (map[string][]byte, *initWait, error) {
+	secret, err := rc.getSecret(ctx, name)
+	if apierrors.IsNotFound(err) {
+		return nil, newInitWait(reasonSecretMissing, "Secret %s (%s) does not exist. Create or restore it.", name, field), nil
+	}
+	if err != nil {
+		return nil, nil, fmt.Errorf("reading Secret %s: %w", name, err)
+	}
+	for _, key := range keys {
+		if len(secret.Data[key]) == 0 {
+			return nil, newInitWait(reasonSecretInvalid, "Secret %s (%s) has no data key %s.", name, field, key), nil
+		}
+	}
+	return secret.Data, nil, nil
+}
+
+func (rc *reconciliation) checkStorageClass(ctx context.Context) (*initWait, error) {
+	class := rc.cluster.Spec.Storage.StorageClassName
+	if class == nil {
+		return nil, nil
+	}
+	err := rc.apiReader.Get(ctx, client.ObjectKey{Name: *class}, &storagev1.StorageClass{})
+	if apierrors.IsNotFound(err) {
+		return newInitWait(reasonStorageClassMissing,
+			"StorageClass %s (spec.storage.storageClassName) does not exist, so no volume can be provisioned. "+
+				"Create it; the field is immutable.", *class), nil
+	}
+	if err != nil {
+		return nil, fmt.Errorf("reading StorageClass %s: %w", *class, err)
+	}
+	return nil, nil
+}
+
+// reconcileRestartSafety blocks restarts while a new pod would be unable to start or unseal. A running
+// server may hold the last copy of a key in memory.
+func (rc *reconciliation) reconcileRestartSafety(ctx context.Context) error {
+	if !rc.cluster.Status.Initialized {
+		return nil
+	}
+	if notAfter, _ := certs.ValidateServing(rc.tlsData, render.ServerName(rc.cluster), rc.now()); notAfter.IsZero() {
+		rc.blockRestarts("the serving certificate is unusable; see the TLSReady condition")
+	}
+	return rc.reconcileSealConfig(ctx)
+}
+
+// reconcilePrerequisites sets status.certificates and the PrerequisitesMet condition of an initialized
+// cluster.
+func (rc *reconciliation) reconcilePrerequisites(ctx context.Context) error {
+	adminExpiry, adminErr := rc.readAdminCAExpiry(ctx)
+	if err := rc.recordCertificates(ctx, adminExpiry); err != nil {
+		return err
+	}
+	problem, err := rc.checkStorageClass(ctx)
+	if err != nil {
+		return err
+	}
+	if problem == nil {
+		problem = rc.checkCAExpiry()
+	}
+	switch {
+	case problem != nil:
+		rc.markFalse(v1alpha1.ConditionPrerequisitesMet, problem.reason, "%s", problem.message)
+	case adminErr != nil:
+		rc.setCondition(v1alpha1.ConditionPrerequisitesMet, metav1.ConditionUnknown, reasonPending,
+			"The administrator CA cannot be read from OpenBao: %s.", formatError(adminErr))
+	default:
+		rc.markTrue(v1alpha1.ConditionPrerequisitesMet, reasonPrerequisitesMet, "No StorageClass is missing, and no CA is about to expire.")
+	}
+	return nil
+}
+
+func (rc *reconciliation) checkCAExpiry() *initWait {
+	for _, ca := range []struct{ name, consequence string }{
+		{certificateCA, "clients cannot connect"},
+		{certificateAdminCA, "administrators cannot log in with certificates"},
+	} {
+		if expiry := rc.recordedExpiry(ca.name); !expiry.IsZero() && expiry.Sub(rc.now()) < minCAValidity {
+			return newInitWait(reasonCAExpiring, "Certificate %s is valid only until %s, after which %s. Replace it; see docs/openbao/tls.md.",
+				ca.name, expiry.UTC().Format(time.RFC3339), ca.consequence)
+		}
+	}
+	return nil
+}
+
+func (rc *reconciliation) recordCertificates(ctx context.Context, adminExpiry time.Time) error {
+	var certificates []v1alpha1.CertificateStatus
+	add := func(name string, expiry time.Time) {
+		if !expiry.IsZero() {
+			certificates = append(certificates, v1alpha1.CertificateStatus{Name: name, NotAfter: metav1.NewTime(expiry)})
+		}
+	}
+	leafExpiry, caExpiry := certs.ServingExpiry(rc.tlsData, rc.now())
+	add(certificateServing, leafExpiry)
+	add(certificateCA, caExpiry)
+	add(certificateAdminCA, adminExpiry)
+	if rc.cluster.Spec.TLS.Mode != v1alpha1.TLSSecret {
+		secret, err := rc.getSecretOrEmpty(ctx, render.CASecretName(rc.cluster))
+		if err != nil {
+			return err
+		}
+		add(certificateNextCA, certs.NextCAExpiry(secret.Data))
+	}
+	rc.cluster.Status.Certificates = certificates
+	return nil
+}
+
+func (rc *reconciliation) recordedExpiry(name string) time.Time {
+	for _, certificate := range rc.cluster.Status.Certificates {
+		if certificate.Name == name {
+			return certificate.NotAfter.Time
+		}
+	}
+	return time.Time{}
+}
+
+// readAdminCAExpiry queries OpenBao, because the Secret matters only during initialization. It returns
+// the zero time if there is no such CA, and the recorded time if OpenBao cannot be queried.
+func (rc *reconciliation) readAdminCAExpiry(ctx context.Context) (time.Time, error) {
+	recorded := rc.recordedExpiry(certificateAdminCA)
+	if rc.observed.raft == nil {
+		return recorded, nil
+	}
+	leader, err := rc.newAuthenticatedClient(ctx, rc.observed.raft.Leader)
+	if err != nil {
+		return recorded, err
+	}
+	role, err := leader.Logical().ReadWithContext(ctx, "auth/"+adminMount+"/certs/admin")
+	if err != nil {
+		return recorded, err
+	}
+	if role == nil {
+		return time.Time{}, nil
+	}
+	bundle, _ := role.Data["certificate"].(string)
+	return certs.LatestExpiry([]byte(bundle)), nil
+}

@@ -1,0 +1,57 @@
+package openbaocluster
+
+import (
+	"cmp"
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/baokms/baokms/api/v1alpha1"
+)
+
+// defaultProgressDeadline matches the default of spec.progressDeadlineSeconds.
+const defaultProgressDeadline = 10 * time.Minute
+
+// progressDeadline returns how long any wait may last before the cluster becomes Degraded.
+func (rc *reconciliation) progressDeadline() time.Duration {
+	return cmp.Or(time.Duration(rc.cluster.Spec.ProgressDeadlineSeconds)*time.Second, defaultProgressDeadline)
+}
+
+// isWaiting reports whether c is a step condition that keeps the cluster from being Ready.
+func isWaiting(c metav1.Condition) bool {
+	return mostSevereCondition([]metav1.Condition{c}).Type != ""
+}
+
+// findStalledCondition returns the first step condition that has been waiting for longer than the
+// progress deadline, or nil. It prefers a False condition, because an Unknown one is usually a
+// consequence.
+func (rc *reconciliation) findStalledCondition() *metav1.Condition {
+	if rc.cluster.Spec.Paused {
+		return nil
+	}
+	for _, status := range []metav1.ConditionStatus{metav1.ConditionFalse, metav1.ConditionUnknown} {
+		for _, c := range rc.cluster.Status.Conditions {
+			if c.Status == status && isWaiting(c) && rc.now().Sub(rc.lastProgressTime(c)) > rc.progressDeadline() {
+				return &c
+			}
+		}
+	}
+	return nil
+}
+
+// lastProgressTime returns the start of a condition's current wait. Each new pod counts as
+// progress, so that the deadline applies to one node of a rollout instead of all of them.
+func (rc *reconciliation) lastProgressTime(c metav1.Condition) time.Time {
+	latest := c.LastTransitionTime.Time
+	for _, pod := range rc.observed.pods {
+		if pod.CreationTimestamp.After(latest) {
+			latest = pod.CreationTimestamp.Time
+		}
+	}
+	return latest
+}
+
+func (rc *reconciliation) markStalled(c *metav1.Condition) {
+	rc.markTrue(v1alpha1.ConditionDegraded, reasonProgressDeadlineExceeded,
+		"%s has made no progress for %s (%s): %s See docs/openbao/troubleshoot.md.", c.Type, rc.progressDeadline(), c.Reason, c.Message)
+}

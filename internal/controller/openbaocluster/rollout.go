@@ -1,0 +1,205 @@
+package openbaocluster
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	"github.com/baokms/baokms/api/v1alpha1"
+	"github.com/baokms/baokms/internal/controller/openbaocluster/decide"
+	"github.com/baokms/baokms/internal/controller/openbaocluster/render"
+)
+
+// annotationAcceptRevision on an OpenBaoCluster declares the named revision good without proof. It
+// has no effect unless it equals status.updateRevision.
+const annotationAcceptRevision = "kms.baokms.io/accept-revision"
+
+// recoveryGracePeriod is how long the kubelet may take to restart a container, or Raft to elect a
+// leader, before the controller tries a different revision.
+const recoveryGracePeriod = 30 * time.Second
+
+// revisions holds the revisions that new pods can receive.
+type revisions struct {
+	// update is the desired revision.
+	update render.Revision
+	// lastGood is the most recent revision that a leader has run, or nil before the first leader.
+	lastGood *render.Revision
+}
+
+func (r revisions) isUnproven() bool { return r.lastGood != nil && r.lastGood.Name != r.update.Name }
+
+func (r revisions) isUpdated(pod metav1.ObjectMeta) bool {
+	return pod.Annotations[render.AnnotationRevision] == r.update.Name
+}
+
+func (r revisions) isLastGood(pod metav1.ObjectMeta) bool {
+	return r.lastGood == nil || pod.Annotations[render.AnnotationRevision] == r.lastGood.Name
+}
+
+func (r revisions) hasUpdatedTemplate(set *appsv1.StatefulSet) bool {
+	return set != nil && r.isUpdated(set.Spec.Template.ObjectMeta)
+}
+
+// isOutdated also detects template changes by other clients, such as kubectl rollout restart.
+func (r revisions) isOutdated(pod *corev1.Pod, set *appsv1.StatefulSet) bool {
+	return !r.isUpdated(pod.ObjectMeta) || !r.isUnproven() && r.hasUpdatedTemplate(set) && isStatusCurrent(set) &&
+		pod.Labels[appsv1.ControllerRevisionHashLabelKey] != set.Status.UpdateRevision
+}
+
+// blockRestarts keeps this reconciliation from restarting, removing or adding a node. Call it before
+// reconcileWorkloads if a new pod would be unable to start. cause is a lowercase clause.
+func (rc *reconciliation) blockRestarts(cause string) { rc.restartsBlocked = cause }
+
+// isRolledOut reports whether all nodes are healthy and run the desired revision. It is valid after
+// reconcileWorkloads.
+func (rc *reconciliation) isRolledOut() bool {
+	return rc.converged && meta.IsStatusConditionTrue(rc.cluster.Status.Conditions, v1alpha1.ConditionRaftHealthy)
+}
+
+// reconcileRevisions sets rc.revisions and their status fields. It makes update the last good
+// revision once that is proven.
+func (rc *reconciliation) reconcileRevisions(ctx context.Context, update render.Revision) error {
+	rc.revisions = revisions{update: update, lastGood: rc.recordedLastGood()}
+	if rc.revisions.isUnproven() {
+		// A stale cache could hide the pod that is already trying the revision.
+		if err := rc.observeWorkloads(ctx, rc.apiReader); err != nil {
+			return err
+		}
+		rc.revisions.lastGood = rc.recordedLastGood()
+	}
+	if rc.isUpdateProven() || rc.cluster.Annotations[annotationAcceptRevision] == update.Name {
+		rc.revisions.lastGood = &update
+	}
+	rc.cluster.Status.UpdateRevision, rc.cluster.Status.LastGoodRevision = update.Name, ""
+	if lastGood := rc.revisions.lastGood; lastGood != nil {
+		rc.cluster.Status.LastGoodRevision = lastGood.Name
+	}
+	return nil
+}
+
+func (rc *reconciliation) recordedLastGood() *render.Revision {
+	return cmp.Or(render.LastGoodRevision(rc.observed.voters), render.LastGoodRevision(rc.observed.readReplicas))
+}
+
+// isUpdateProven reports whether the leader runs the desired revision. A healthy standby is not
+// proof, because some faults appear only when a node becomes active.
+func (rc *reconciliation) isUpdateProven() bool {
+	if rc.observed.raft == nil {
+		return false
+	}
+	leader := rc.observed.pods[rc.observed.raft.Leader]
+	if leader == nil || !rc.revisions.isUpdated(leader.ObjectMeta) {
+		return false
+	}
+	if rc.revisions.lastGood == nil {
+		return true
+	}
+	// A newer leader may have migrated the data, so no pod may return to the older version.
+	isNewer := isOlderVersion(rc.revisions.lastGood.Version(), rc.reportedVersion(leader))
+	return (isNewer || rc.isPodStable(leader)) && !rc.isVersionUnverified(leader)
+}
+
+// selectTemplates chooses the revision from which each StatefulSet creates pods.
+func (rc *reconciliation) selectTemplates(desired *render.DesiredState, step decide.Step) {
+	templates := decide.NextTemplates(rc.membershipState(), step, decide.Templates{
+		Voters:       rc.revisions.hasUpdatedTemplate(rc.observed.voters),
+		ReadReplicas: rc.revisions.hasUpdatedTemplate(rc.observed.readReplicas),
+	})
+	desired.LastGood, desired.UpdateVoters, desired.UpdateReadReplicas = rc.revisions.lastGood, templates.Voters, templates.ReadReplicas
+}
+
+// reportedVersion returns the version that a pod reports, or an empty string.
+func (rc *reconciliation) reportedVersion(pod *corev1.Pod) string {
+	if health := rc.observed.health[pod.Name]; health != nil {
+		return health.Version
+	}
+	return ""
+}
+
+func (rc *reconciliation) hasWrongVersion(pod *corev1.Pod) bool {
+	return decide.IsDifferentRelease(rc.reportedVersion(pod), pod.Annotations[render.AnnotationVersion])
+}
+
+func (rc *reconciliation) isVersionUnverified(pod *corev1.Pod) bool {
+	return rc.hasWrongVersion(pod) || rc.revisions.isUnproven() && rc.reportedVersion(pod) == ""
+}
+
+// findPod returns the first pod, in name order, that satisfies predicate, or nil.
+func (rc *reconciliation) findPod(predicate func(*corev1.Pod) bool) *corev1.Pod {
+	for _, name := range slices.Sorted(maps.Keys(rc.observed.pods)) {
+		if pod := rc.observed.pods[name]; predicate(pod) {
+			return pod
+		}
+	}
+	return nil
+}
+
+// setRolloutStatus sets the UpToDate condition.
+func (rc *reconciliation) setRolloutStatus(step decide.Step) {
+	upgrade, transfer := rc.cluster.Status.Upgrade, rc.cluster.Status.LeaderTransfer
+	outdated := rc.findPod(func(pod *corev1.Pod) bool { return !rc.revisions.isUpdated(pod.ObjectMeta) })
+	mismatched := rc.findPod(func(pod *corev1.Pod) bool { return rc.revisions.isUpdated(pod.ObjectMeta) && rc.hasWrongVersion(pod) })
+	switch {
+	case rc.upgradeBlocked != nil:
+		rc.markFalse(v1alpha1.ConditionUpToDate, reasonUpgradeBlocked, "%s.", capitalize(rc.upgradeBlocked.Error()))
+	case mismatched != nil:
+		rc.markFalse(v1alpha1.ConditionUpToDate, reasonVersionMismatch,
+			"%s runs OpenBao %s from image %s, but %s was requested. Correct spec.image or spec.version; see docs/openbao/upgrade.md.",
+			mismatched.Name, rc.reportedVersion(mismatched), mismatched.Annotations[render.AnnotationImage],
+			mismatched.Annotations[render.AnnotationVersion])
+	case rc.hasLeaderTransferFailed():
+		rc.markFalse(v1alpha1.ConditionUpToDate, reasonLeaderTransferFailed,
+			"%s stepped down, but no other voter became the active node, so the last good revision stays in use. "+
+				"Check the voters' logs, then correct or revert the spec; see docs/openbao/upgrade.md.", transfer.From)
+	case upgrade != nil && rc.cluster.Spec.Snapshots != nil && !rc.isSpecVersionDeployed():
+		rc.markFalse(v1alpha1.ConditionUpToDate, reasonProgressing, "The upgrade to %s is waiting for snapshot Job %s-%s.",
+			upgrade.To, render.SnapshotCronJobName(rc.cluster), upgrade.Snapshot)
+	case upgrade != nil || outdated != nil || rc.revisions.isUnproven():
+		rc.markFalse(v1alpha1.ConditionUpToDate, reasonProgressing,
+			"A rollout is in progress: %s%s.", cmp.Or(step.Message, "preparing the new revision"), rc.podProblemSuffix())
+	default:
+		rc.markTrue(v1alpha1.ConditionUpToDate, reasonRolledOut, "All pods have revision %s.", rc.revisions.update.Name)
+	}
+}
+
+// pruneServerConfigs deletes the ConfigMaps of earlier revisions once no pod can need them.
+func (rc *reconciliation) pruneServerConfigs(ctx context.Context) error {
+	c, list := rc.cluster, &corev1.ConfigMapList{}
+	if err := rc.client.List(ctx, list, client.InNamespace(c.Namespace), client.MatchingLabels(render.ServerConfigSelector(c))); err != nil {
+		return fmt.Errorf("listing ConfigMaps: %w", err)
+	}
+	for _, configMap := range list.Items {
+		if !rc.isConfigMapInUse(configMap.Name) && rc.writer.Owns(&configMap) {
+			if err := rc.writer.Delete(ctx, &configMap); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// isConfigMapInUse reports whether a revision, StatefulSet or pod mounts a ConfigMap.
+func (rc *reconciliation) isConfigMapInUse(name string) bool {
+	volumes := slices.Clone(rc.revisions.update.Voter.Spec.Volumes)
+	if lastGood := rc.revisions.lastGood; lastGood != nil {
+		volumes = append(volumes, lastGood.Voter.Spec.Volumes...)
+	}
+	for _, set := range []*appsv1.StatefulSet{rc.observed.voters, rc.observed.readReplicas} {
+		if set != nil {
+			volumes = append(volumes, set.Spec.Template.Spec.Volumes...)
+		}
+	}
+	for _, pod := range rc.observed.pods {
+		volumes = append(volumes, pod.Spec.Volumes...)
+	}
+	return slices.ContainsFunc(volumes, func(v corev1.Volume) bool { return v.ConfigMap != nil && v.ConfigMap.Name == name })
+}

@@ -1,0 +1,140 @@
+package openbaocluster
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+
+	"k8s.io/apimachinery/pkg/api/meta"
+
+	"github.com/baokms/baokms/api/v1alpha1"
+	"github.com/baokms/baokms/internal/controller/openbaocluster/decide"
+	"github.com/baokms/baokms/internal/controller/openbaocluster/render"
+)
+
+const staticSealKeyBytes = 32
+
+// validatedSeal is a seal configuration with which a new pod is expected to unseal.
+type validatedSeal struct {
+	// fingerprints maps the IDs of the static keys to their digests.
+	fingerprints map[string]string
+}
+
+// reconcileSealConfig sets rc.seal if the seal configuration is valid, and otherwise blocks restarts.
+func (rc *reconciliation) reconcileSealConfig(ctx context.Context) error {
+	seal, problem, err := rc.checkSeal(ctx)
+	if rc.seal = seal; seal == nil {
+		rc.blockRestarts("a new pod might not unseal; see the SealReady condition")
+	}
+	if problem != nil {
+		rc.markFalse(v1alpha1.ConditionSealReady, problem.reason,
+			"%s Do not restart any pod until this is resolved; see docs/openbao/seal.md.", problem.message)
+	}
+	return err
+}
+
+// checkSeal validates spec.seal and its Secret against status.seal. Exactly one result is not nil.
+func (rc *reconciliation) checkSeal(ctx context.Context) (*validatedSeal, *initWait, error) {
+	spec := rc.cluster.Spec.Seal
+	if problem := rc.checkSealType(); problem != nil {
+		return nil, problem, nil
+	}
+	if spec.SecretName != "" {
+		if _, problem, err := rc.readRequiredSecret(ctx, "spec.seal.secretName", spec.SecretName); problem != nil || err != nil {
+			return nil, problem, err
+		}
+	}
+	if spec.Static == nil {
+		return &validatedSeal{}, nil, nil
+	}
+	return rc.checkStaticSeal(ctx, spec.Static)
+}
+
+func (rc *reconciliation) checkSealType() *initWait {
+	c := rc.cluster
+	// reconcileUpgrade validates the seal for a new version.
+	if err := decide.ValidateSeal(cmp.Or(c.Status.Version, c.Spec.Version), c.Spec.Seal.HCL); err != nil {
+		return newInitWait(reasonSpecInvalid, "%s.", capitalize(err.Error()))
+	}
+	// Compare configurations, because a plugin's name can differ from the type that OpenBao reports.
+	lastGood := rc.recordedLastGood()
+	if lastGood == nil {
+		return nil
+	}
+	deployed, desired := lastGood.Voter.Annotations[render.AnnotationSealType], render.SealType(c.Spec.Seal)
+	if deployed != "" && deployed != desired {
+		return newInitWait(reasonSealTypeChanged,
+			"The data is sealed with type %s, but spec.seal has type %s. Seal migration is not supported, so revert spec.seal.",
+			deployed, desired)
+	}
+	return nil
+}
+
+func (rc *reconciliation) checkStaticSeal(ctx context.Context, static *v1alpha1.StaticSeal) (*validatedSeal, *initWait, error) {
+	const field = "spec.seal.static.secretName"
+	ids := []string{static.Key}
+	if static.PreviousKey != "" {
+		ids = append(ids, static.PreviousKey)
+	}
+	data, problem, err := rc.readRequiredSecret(ctx, field, static.SecretName, ids...)
+	if problem != nil || err != nil {
+		return nil, problem, err
+	}
+	fingerprints := map[string]string{}
+	for _, id := range ids {
+		if size := len(data[id]); size != staticSealKeyBytes {
+			return nil, newInitWait(reasonSecretInvalid, "Key %s in Secret %s (%s) has %d bytes, but must have %d.",
+				id, static.SecretName, field, size, staticSealKeyBytes), nil
+		}
+		fingerprints[id] = digest(string(data[id]))
+	}
+	for _, id := range rc.sealKeysInUse() {
+		switch recorded := rc.cluster.Status.Seal.Fingerprints[id]; {
+		case fingerprints[id] == "":
+			return nil, newInitWait(reasonSealKeyInUse,
+				"Seal key %s is still in use. Keep it in spec.seal.static as key or previousKey.", id), nil
+		case recorded != "" && recorded != fingerprints[id]:
+			return nil, newInitWait(reasonSealKeyChanged,
+				"Key %s in Secret %s is not the key that OpenBao uses. Restore the key with digest %s.", id, static.SecretName, recorded), nil
+		}
+	}
+	return &validatedSeal{fingerprints: fingerprints}, nil, nil
+}
+
+// sealKeysInUse returns the IDs of the static keys that may wrap the root key. They include the current
+// key of every pod, because a new leader rewraps the root key by itself if recovery keys exist.
+func (rc *reconciliation) sealKeysInUse() []string {
+	status := rc.cluster.Status.Seal
+	if status == nil {
+		return nil // No configuration is known to work, so allow corrections.
+	}
+	ids := []string{status.KeyID}
+	// The pod that rewrapped the root key may be gone, and its replacement sealed with the last good
+	// revision. No key can be ruled out until there is a leader again.
+	if meta.IsStatusConditionFalse(rc.cluster.Status.Conditions, v1alpha1.ConditionAvailable) && rc.hasUnprovenSealKey() {
+		ids = slices.AppendSeq(ids, maps.Keys(status.Fingerprints))
+	}
+	for _, pod := range rc.observed.pods {
+		ids = append(ids, pod.Annotations[render.AnnotationSealKey])
+		if status.KeyID == "" {
+			ids = append(ids, pod.Annotations[render.AnnotationPreviousSealKey])
+		}
+	}
+	slices.Sort(ids)
+	return slices.DeleteFunc(slices.Compact(ids), func(id string) bool { return id == "" })
+}
+
+// hasUnprovenSealKey reports whether a key was configured that the last good revision lacks.
+func (rc *reconciliation) hasUnprovenSealKey() bool {
+	lastGood := rc.recordedLastGood()
+	if lastGood == nil {
+		return false
+	}
+	for id := range rc.cluster.Status.Seal.Fingerprints {
+		if id != lastGood.Voter.Annotations[render.AnnotationSealKey] && id != lastGood.Voter.Annotations[render.AnnotationPreviousSealKey] {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,75 @@
+package snapshot
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"strings"
+
+	"github.com/openbao/openbao/api/v2"
+)
+
+// Server describes how to connect and authenticate to OpenBao.
+type Server struct {
+	// Address is the URL of any node or of the Service. The server's certificate must be valid for
+	// ServerName and chain to the PEM bundle in CAFile.
+	Address, ServerName, CAFile string
+	// TokenFile contains the ServiceAccount token for Role in the auth method at Mount.
+	TokenFile, Mount, Role string
+}
+
+// newLeaderClient returns an authenticated client for the leader, and the leader's health. A
+// standby's data may be stale.
+func (s Server) newLeaderClient(ctx context.Context) (*api.Client, *api.HealthResponse, error) {
+	jwt, err := os.ReadFile(s.TokenFile)
+	if err != nil {
+		return nil, nil, fmt.Errorf("reading the token: %w", err)
+	}
+	node, err := s.newClient(s.Address)
+	if err != nil {
+		return nil, nil, err
+	}
+	response, err := node.Sys().LeaderWithContext(ctx)
+	if err != nil {
+		return nil, nil, fmt.Errorf("looking up the leader: %w", err)
+	}
+	if response.LeaderAddress == "" {
+		return nil, nil, errors.New("the cluster has no leader")
+	}
+	if node, err = s.newClient(response.LeaderAddress); err != nil {
+		return nil, nil, err
+	}
+	health, err := node.Sys().HealthWithContext(ctx)
+	if err != nil {
+		return nil, nil, fmt.Errorf("reading the cluster ID: %w", err)
+	}
+	if !clusterIDPattern.MatchString(health.ClusterID) {
+		return nil, nil, fmt.Errorf("the leader reported the invalid cluster ID %q", health.ClusterID)
+	}
+	node, err = node.WithInlineAuth("auth/"+s.Mount+"/login", map[string]any{"role": s.Role, "jwt": strings.TrimSpace(string(jwt))})
+	return node, health, err
+}
+
+func (s Server) newClient(address string) (*api.Client, error) {
+	roots := x509.NewCertPool()
+	if err := appendCAFile(roots, s.CAFile); err != nil {
+		return nil, err
+	}
+	transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots, ServerName: s.ServerName, MinVersion: tls.VersionTLS12}}
+	return api.NewClient(&api.Config{Address: address, DisableEnvironment: true, HttpClient: &http.Client{Transport: transport}})
+}
+
+func appendCAFile(roots *x509.CertPool, path string) error {
+	content, err := os.ReadFile(path)
+	if err != nil {
+		return fmt.Errorf("reading the CA: %w", err)
+	}
+	if !roots.AppendCertsFromPEM(content) {
+		return fmt.Errorf("%s contains no PEM certificate", path)
+	}
+	return nil
+}

@@ -1,0 +1,123 @@
+package openbaocluster
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"strconv"
+
+	networkingv1 "k8s.io/api/networking/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
+	"github.com/baokms/baokms/api/v1alpha1"
+	"github.com/baokms/baokms/internal/controller/openbaocluster/decide"
+	"github.com/baokms/baokms/internal/controller/openbaocluster/render"
+)
+
+// reconcileTraffic labels the pods that may serve clients and sets the inputs of the
+// NetworkPolicies and the disruption budget in desired.
+func (rc *reconciliation) reconcileTraffic(ctx context.Context, desired *render.DesiredState) error {
+	account, err := rc.tokenSource.serviceAccount(ctx)
+	if err != nil {
+		return err
+	}
+	desired.ControllerNamespace = account.Namespace
+
+	for name, serving := range decide.SelectEndpoints(rc.observedEndpoints(), rc.hasHealthyQuorum()) {
+		if err := rc.setServingLabel(ctx, name, serving); err != nil {
+			return err
+		}
+		if !serving {
+			desired.Excluded = append(desired.Excluded, name)
+		} else if !rc.hasJoined(name) { // The membership is unknown, for example because the status was lost.
+			desired.Members = append(desired.Members, name)
+		}
+	}
+	for _, member := range rc.cluster.Status.Members {
+		if rc.hasJoined(member.Name) && !rc.isAboutToBeEmptied(member.Name) {
+			desired.Members = append(desired.Members, member.Name)
+		}
+	}
+	slices.Sort(desired.Members)
+	slices.Sort(desired.Excluded)
+	return rc.deleteDisabledNetworkPolicies(ctx)
+}
+
+// isAboutToBeEmptied reports whether a member's next pod will have an empty volume.
+func (rc *reconciliation) isAboutToBeEmptied(name string) bool {
+	pod, pvc := rc.observed.pods[name], rc.observed.pvcs[render.PVCName(name)]
+	return !pvc.DeletionTimestamp.IsZero() && (pod == nil || !pod.DeletionTimestamp.IsZero())
+}
+
+func (rc *reconciliation) observedEndpoints() map[string]decide.Endpoint {
+	endpoints := map[string]decide.Endpoint{}
+	for name, pod := range rc.observed.pods {
+		endpoints[name] = decide.Endpoint{
+			Identity: rc.podIdentity(name),
+			Ready:    isPodReady(pod),
+			Serving:  pod.Labels[render.LabelServing] != "false" && rc.initPhase != initNewCluster,
+			Joined:   rc.hasJoined(name),
+			Healthy:  rc.isHealthyPeer(name),
+		}
+	}
+	return endpoints
+}
+
+func (rc *reconciliation) isHealthyPeer(name string) bool {
+	raft := rc.observed.raft
+	return raft != nil && raft.Servers[name] != nil && raft.Servers[name].Healthy
+}
+
+// hasHealthyQuorum reports whether the leader considers a majority of the voters healthy. A new
+// leader does not until it has received their heartbeats.
+func (rc *reconciliation) hasHealthyQuorum() bool {
+	if rc.observed.raft == nil {
+		return false
+	}
+	healthy := 0
+	for _, name := range rc.observed.raft.Voters {
+		if rc.isHealthyPeer(name) {
+			healthy++
+		}
+	}
+	return healthy > len(rc.observed.raft.Voters)/2
+}
+
+func (rc *reconciliation) setServingLabel(ctx context.Context, name string, serving bool) error {
+	pod, value := rc.observed.pods[name], strconv.FormatBool(serving)
+	if pod.Labels[render.LabelServing] == value || !pod.DeletionTimestamp.IsZero() {
+		return nil
+	}
+	err := rc.writer.Merge(ctx, pod, map[string]any{"metadata": map[string]any{"labels": map[string]any{render.LabelServing: value}}})
+	if apierrors.IsConflict(err) || apierrors.IsNotFound(err) {
+		return nil // The concurrent change triggers another reconciliation.
+	}
+	return err
+}
+
+func (rc *reconciliation) deleteDisabledNetworkPolicies(ctx context.Context) error {
+	if !rc.cluster.Spec.NetworkPolicy.Disabled {
+		return nil
+	}
+	for _, name := range render.NetworkPolicyNames(rc.cluster) {
+		if err := rc.deleteIfOwned(ctx, &networkingv1.NetworkPolicy{}, name); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// markForeignPod sets RaftHealthy and returns true if a pod belongs to another OpenBao cluster. The
+// controller does not replace the volume by itself, because it may hold that cluster's only data.
+func (rc *reconciliation) markForeignPod() bool {
+	for _, name := range slices.Sorted(maps.Keys(rc.observed.health)) {
+		if rc.podIdentity(name) == decide.IdentityForeign {
+			rc.markFalse(v1alpha1.ConditionRaftHealthy, reasonForeignNode,
+				"%s reports cluster ID %s instead of %s. It was initialized separately or has another cluster's volume. "+
+					"To discard its data, run %s. See docs/openbao/troubleshoot.md.",
+				name, rc.observed.health[name].ClusterID, rc.observed.clusterID, rc.replaceCommand(name))
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,143 @@
+package evidence
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/baokms/baokms/internal/testutil/goldentest"
+)
+
+const (
+	kmsEntry      = `{kms: {apiVersion: v2, name: kms-a, endpoint: "unix:///a"}}`
+	identityEntry = `{identity: {}}`
+)
+
+func configRule(resources string, providers ...string) string {
+	return fmt.Sprintf("- {resources: [%s], providers: [%s]}\n", resources, strings.Join(providers, ", "))
+}
+
+func configFile(rules string) []byte {
+	return []byte("apiVersion: apiserver.config.k8s.io/v1\nkind: EncryptionConfiguration\nresources:\n" + rules)
+}
+
+var secretsRule = configRule("secrets", kmsEntry, identityEntry)
+
+// summarizeVerdict verifies e and returns the result, followed by the checks that did not pass.
+func summarizeVerdict(e Evidence, rules string, ignored ...string) string {
+	e.Verify(must(ParseEncryptionConfig(configFile(rules))), ignored)
+	summary := string(e.Verdict.Result)
+	for _, check := range e.Verdict.Checks {
+		if check.Result != ResultPassed {
+			summary += " " + check.Name
+		}
+	}
+	return summary
+}
+
+func TestVerdict(t *testing.T) {
+	encrypted, plain := encryptedValue("kms-a", 1, 9), []byte("k8s\x00x")
+	cover := func(resources string) string { return secretsRule + configRule(resources, kmsEntry) }
+	for name, c := range map[string]struct {
+		rules, key string
+		value      []byte
+		want       string
+	}{
+		"uncovered plaintext":       {secretsRule, "/registry/pods/a/b", plain, "Passed"},
+		"plaintext":                 {secretsRule, "/registry/secrets/a/b", plain, "Failed live"},
+		"plaintext revision":        {secretsRule, "/registry/secrets/a/current", plain, "Failed retained"},
+		"aescbc":                    {secretsRule, "/registry/secrets/a/b", []byte("k8s:enc:aescbc:v1:k:x"), "Failed live"},
+		"former provider name":      {secretsRule, "/registry/secrets/a/b", encryptedValue("kms-b", 1, 9), "Failed live"},
+		"third party, same name":    {secretsRule, "/registry/secrets/a/b", []byte("k8s:enc:kms:v2:kms-a:\x12\x01x"), "Failed live"},
+		"unrecognized format":       {secretsRule, "/registry/secrets/a/b", []byte("x"), "Unknown live"},
+		"second API server":         {secretsRule, "/clusters/b/secrets/a/b", plain, "Unknown live"},
+		"encrypted but uncovered":   {secretsRule, "/registry/configmaps/a/b", encrypted, "Unknown live"},
+		"identity first":            {configRule("secrets", identityEntry, kmsEntry), "/registry/pods/a/b", plain, "Failed live"},
+		"repeated resource":         {configRule("secrets", identityEntry) + secretsRule, "/registry/pods/a/b", plain, "Failed live"},
+		"nodes":                     {cover("nodes"), "/registry/minions/a", plain, "Failed live"},
+		"services":                  {cover("services"), "/registry/services/specs/a/b", plain, "Failed live"},
+		"ingresses":                 {cover("ingresses.networking.k8s.io"), "/registry/ingress/a/b", plain, "Failed live"},
+		"events":                    {cover("events"), "/registry/events/a/b", plain, "Failed live"},
+		"group wildcard":            {cover("'*.apps'"), "/registry/deployments/a/b", plain, "Failed live"},
+		"wildcard of other group":   {cover("'*.'"), "/registry/deployments/a/b", plain, "Passed"},
+		"future built-in resource":  {cover("'*.apps'"), "/registry/futuresets/a/b", plain, "Failed live"},
+		"custom resource":           {cover("things.example.org"), "/registry/example.org/things/b", []byte("{}"), "Failed live"},
+		"custom resource, wildcard": {cover("'*.*'"), "/registry/example.org/things/b", []byte("{}"), "Failed live"},
+		"aggregated resource":       {cover("routes.route.openshift.io"), "/registry/routes/a/b", plain, "Failed live"},
+		"OAuth token":               {cover("oauthaccesstokens.oauth.openshift.io"), "/registry/oauth/accesstokens/a", plain, "Failed live"},
+		"uncovered OAuth client":    {cover("oauthaccesstokens.oauth.openshift.io"), "/registry/oauth/clients/a", plain, "Passed"},
+		"missing API group":         {cover("deployments"), "/registry/deployments/a/b", plain, "Unknown live"},
+		"missing custom group":      {cover("things"), "/registry/example.org/things/b", []byte("{}"), "Unknown live"},
+		"same name as core":         {cover("services"), "/registry/example.org/services/b", []byte("{}"), "Passed"},
+		"nested prefix":             {secretsRule, "/registry/tenant/secrets/a/b", markedSecret(9), "Failed live"},
+		"internal record":           {cover("'*.*'"), "/registry/masterleases/192.0.2.1", plain, "Passed"},
+		"exemption":                 {configRule("events", identityEntry) + cover("'*.*'"), "/registry/events/a/b", plain, "Passed"},
+	} {
+		file := tempFile(t, appendHash(buildDB([]change{{c.key, c.value}, {"/registry/secrets/a/current", encrypted}})))
+		if got := summarizeVerdict(must(Scan(t.Context(), file, Options{})), c.rules); got != c.want {
+			t.Errorf("%s: the verdict is %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+func TestVerdictRequiresCoveredObject(t *testing.T) {
+	file := tempFile(t, appendHash(buildDB([]change{{"/registry/pods/a/b", []byte("k8s\x00x")}})))
+	if got := summarizeVerdict(must(Scan(t.Context(), file, Options{})), secretsRule); got != "Unknown live" {
+		t.Errorf("the verdict is %q, want Unknown", got)
+	}
+}
+
+func TestNoRewriteIsSuggestedWhileIdentityIsFirst(t *testing.T) {
+	e := Evidence{KeyUsage: []KeyUsage{keyUsage("kms-a", 1, "secrets", 1, 0)}}
+	e.Verify(must(ParseEncryptionConfig(configFile(configRule("secrets", identityEntry, kmsEntry)))), nil)
+	if resources := e.resourcesToRewrite(); len(resources) > 0 {
+		t.Errorf("a rewrite of %v would decrypt the objects", resources)
+	}
+}
+
+func TestVerdictText(t *testing.T) {
+	e := Evidence{
+		Source:   Source{Kind: SourceEtcdSnapshot, Revision: 412, NotInspected: []string{otherMembers}},
+		Scope:    Scope{ObservedPrefixes: []string{"/registry"}},
+		KeyUsage: []KeyUsage{keyUsage("kms-a", 1, "secrets", 100, 0)},
+		Residue: Residue{
+			Locations: []ResidueLocation{{LocationFreePages, 900}},
+			Values: []ResidualValues{
+				{LocationFreePages, "pods", Identity, "", 7}, {LocationFreePages, "secrets", "aescbc", "", 2},
+				{LocationFreePages, "secrets", Identity, "", 96}, {LocationFreePages, "secrets", OtherKMS, "kms-a", 4},
+			},
+		},
+	}
+	goldentest.Check(t, "testdata/verdict-none.txt", e.Text())
+	e.Verify(must(ParseEncryptionConfig(configFile(configRule("secrets, events", kmsEntry)))), []string{CheckFragments})
+	goldentest.Check(t, "testdata/verdict-residue.txt", e.Text())
+}
+
+func TestParseEncryptionConfigRejectsInvalidFiles(t *testing.T) {
+	for rules, want := range map[string]error{
+		"":                    errInvalidConfig,
+		configRule("secrets"): errInvalidConfig,
+		configRule("secrets", "{aescbc: {keys: [{canary}]}}"): errInvalidConfig,
+		configRule("'*.'", kmsEntry) + secretsRule:            errMaskedRule,
+	} {
+		if _, err := ParseEncryptionConfig(configFile(rules)); !errors.Is(err, want) || strings.Contains(err.Error(), "canary") {
+			t.Errorf("%q: error = %v, want %v", rules, err, want)
+		}
+	}
+}
+
+// FuzzEncryptionConfig checks that no configuration yields a positive verdict for plaintext.
+func FuzzEncryptionConfig(f *testing.F) {
+	f.Add(configFile(secretsRule+configRule("'*.*'", kmsEntry)), "example.org/things")
+	f.Fuzz(func(t *testing.T, content []byte, resource string) {
+		config, err := ParseEncryptionConfig(content)
+		if err != nil {
+			return
+		}
+		e := Evidence{OtherUsage: []OtherUsage{otherUsage(Identity, resource, 1, 0)}}
+		if e.Verify(config, OptionalChecks); e.Verdict.Result == ResultPassed {
+			t.Errorf("unexpected verdict: %+v", e.Verdict)
+		}
+	})
+}

@@ -1,0 +1,110 @@
+package doctor
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/baokms/baokms/api/report"
+	"github.com/baokms/baokms/internal/apiservermetrics"
+	"github.com/baokms/baokms/internal/identity"
+	"github.com/baokms/baokms/internal/provider/cli/output"
+)
+
+// Reason codes of the API server checks.
+const (
+	reasonProviderUnused    = "provider_unused"
+	reasonMetricsUnreadable = "metrics_unreadable"
+	reasonConfigNotLoaded   = "encryption_config_not_loaded"
+	reasonPlaintextWrites   = "plaintext_writes"
+	reasonNoEncryptedWrites = "no_encrypted_writes"
+)
+
+const (
+	unusedAdvice  = "verify that kube-apiserver is running with --encryption-provider-config, and that the file lists this provider"
+	metricsAdvice = "pass the complete output of 'kubectl get --raw /metrics' for this node's API server"
+)
+
+// checkAPIServerUsage checks that an API server polls the running provider.
+func checkAPIServerUsage(_ context.Context, e *checkEnv) output.Check {
+	usage := e.running.usage
+	if usage == nil {
+		return newSkip("unknown: the running provider is an older version that does not report API server calls")
+	}
+	idle := usage.Idle.Round(time.Second).String()
+	switch {
+	case usage.State() == report.UsagePolled:
+		return newPass("an API server called Status " + idle + " ago")
+	case usage.State() == report.UsageUnknown:
+		return newSkip("unknown: no API server has called Status since the provider started " + idle + " ago")
+	case usage.Called:
+		return newFailure(reasonProviderUnused,
+			"the API server stopped calling the provider "+idle+" ago, and might be storing Secrets unencrypted", unusedAdvice)
+	}
+	message := "no API server has called the provider since it started " + idle + " ago"
+	if e.opts.EncryptionConfig == "" { // During installation, the provider starts first.
+		return newWarning(reasonProviderUnused, message, "complete the installation, or "+unusedAdvice)
+	}
+	return newFailure(reasonProviderUnused, message+", so the EncryptionConfiguration is not in effect", unusedAdvice)
+}
+
+// checkAPIServerWrites checks how the API server has stored objects. Only its metrics show this,
+// because a KMS v2 provider is not called for individual writes.
+func checkAPIServerWrites(ctx context.Context, e *checkEnv) output.Check {
+	if e.opts.APIServerMetrics == "" {
+		return newSkip("unknown whether writes are encrypted: pass --api-server-metrics")
+	}
+	in, err := openInput(e.opts.APIServerMetrics)
+	if err != nil {
+		return newFailure(reasonMetricsUnreadable, "the metrics file does not exist or cannot be read by "+currentUser(),
+			metricsAdvice+" on standard input with --api-server-metrics -")
+	}
+	defer in.Close()
+	metrics, err := apiservermetrics.Parse(in)
+	if err != nil { // Omit the error, which may quote the input.
+		return newFailure(reasonMetricsUnreadable, "the API server metrics are empty, truncated or malformed", metricsAdvice)
+	}
+	return e.diagnoseWrites(ctx, metrics)
+}
+
+func (e *checkEnv) diagnoseWrites(ctx context.Context, metrics *apiservermetrics.Snapshot) output.Check {
+	plaintext := strings.Join(metrics.PlaintextResources(), ", ")
+	// Counters survive a reload. Only the loaded file shows whether plaintext writes have ended.
+	isFileLoaded := e.encryption != nil && e.encryption.hash == metrics.ConfigurationHash
+	isIdentityFirst := isFileLoaded && checkEncryptionIdentity(ctx, e).Reason == reasonIdentityFirst
+	switch {
+	case !slices.ContainsFunc(metrics.KeyIDHashes, e.isOwnKey):
+		return newFailure(reasonProviderUnused, "the API server's metrics show no key from this provider", unusedAdvice)
+	case plaintext != "" && (!metrics.HasReloaded() || isIdentityFirst):
+		return newFailure(reasonPlaintextWrites, "the API server writes plaintext: "+plaintext,
+			"list the kms provider first in the EncryptionConfiguration, then rewrite the objects")
+	case e.encryption != nil && metrics.ConfigurationHash != "" && !isFileLoaded:
+		return newFailure(reasonConfigNotLoaded, "the API server has loaded a different EncryptionConfiguration",
+			"allow a minute for an automatic reload; otherwise check --encryption-provider-config and the kube-apiserver log")
+	case plaintext != "" && !isFileLoaded:
+		return newWarning(reasonPlaintextWrites,
+			"the API server wrote plaintext either before or after its last configuration reload: "+plaintext,
+			"also pass --encryption-config; before Kubernetes 1.34, restart kube-apiserver to reset its counters")
+	case !slices.ContainsFunc(metrics.WriteKeyIDHashes, e.isOwnKey):
+		return newWarning(reasonNoEncryptedWrites,
+			"the API server has not encrypted an object with this provider since it loaded its configuration",
+			"create or update a Secret through this API server, then run this command again with new metrics")
+	case metrics.HasUnattributedPlaintext():
+		return newSkip("unknown: the API server has made both encrypted and plaintext writes, and does not count them by resource")
+	}
+	return newPass("the API server has encrypted objects with this provider since it loaded its configuration")
+}
+
+// isOwnKey reports whether hash identifies a version of this provider's key. After a promotion, the
+// API server uses the previous version until its next Status call.
+func (e *checkEnv) isOwnKey(hash string) bool {
+	if e.registry != nil {
+		for _, entry := range e.registry.Entries() {
+			if entry.Binding.KeyIDHash() == hash {
+				return true
+			}
+		}
+	}
+	return hash == identity.Hash(e.running.keyID)
+}

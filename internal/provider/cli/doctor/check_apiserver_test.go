@@ -1,0 +1,87 @@
+package doctor
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/baokms/baokms/internal/provider/cli/output"
+	"github.com/baokms/baokms/internal/provider/status"
+)
+
+func TestAPIServerUsage(t *testing.T) {
+	for _, c := range []struct {
+		name, encryptionConfig string
+		usage                  *status.Usage
+		want                   output.Result
+	}{
+		{"older provider", "", nil, output.Skip},
+		{"recent start", "file", &status.Usage{Idle: time.Minute}, output.Skip},
+		{"polled", "", &status.Usage{Called: true, Idle: time.Minute}, output.Pass},
+		{"calls stopped", "", &status.Usage{Called: true, Idle: 3 * time.Minute}, output.Fail},
+		{"never called", "", &status.Usage{Idle: 3 * time.Minute}, output.Warn},
+		{"never called despite a configuration", "file", &status.Usage{Idle: 3 * time.Minute}, output.Fail},
+	} {
+		e := &checkEnv{opts: Options{EncryptionConfig: c.encryptionConfig}, running: &providerStatus{usage: c.usage}}
+		if got := checkAPIServerUsage(t.Context(), e); got.Result != c.want {
+			t.Errorf("%s: got %+v, want %s", c.name, got, c.want)
+		}
+	}
+}
+
+func TestAPIServerWrites(t *testing.T) {
+	const (
+		keyID         = "a key"
+		kmsFirst      = "resources: [{resources: [secrets], providers: [kms: {}, identity: {}]}]"
+		identityFirst = "resources: [{resources: [secrets], providers: [identity: {}, kms: {}]}]"
+
+		started   = "process_start_time_seconds 1\n"
+		reloaded  = `apiserver_encryption_config_controller_automatic_reload_last_timestamp_seconds{status="success"} 5` + "\n"
+		plaintext = "apiserver_storage_transformation_operations_total" +
+			`{resource="secrets",status="OK",transformation_type="to_storage",transformer_prefix=""} 1` + "\n"
+	)
+	hashSample := func(family, label, content string) string {
+		return fmt.Sprintf("apiserver_%s{%s=\"sha256:%x\"} 9\n", family, label, sha256.Sum256([]byte(content)))
+	}
+	loaded := func(file string) string {
+		return hashSample("encryption_config_controller_last_config_info", "hash", file)
+	}
+	polled := started + hashSample("envelope_encryption_key_id_hash_status_last_timestamp_seconds", "key_id_hash", keyID)
+	encrypted := polled + hashSample("envelope_encryption_key_id_hash_last_timestamp_seconds", "key_id_hash", keyID)
+	writeInput := func(content string) string {
+		path := filepath.Join(t.TempDir(), "input")
+		if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return path
+	}
+	for _, c := range []struct {
+		name, metrics, file string
+		result              output.Result
+		reason              string
+	}{
+		{"empty input", "", "", output.Fail, reasonMetricsUnreadable},
+		{"no encryption flag", started, kmsFirst, output.Fail, reasonProviderUnused},
+		{"idle", polled, "", output.Warn, reasonNoEncryptedWrites},
+		{"encrypting", encrypted, "", output.Pass, ""},
+		{"plaintext", polled + plaintext, "", output.Fail, reasonPlaintextWrites},
+		{"plaintext of unknown age", encrypted + plaintext + reloaded, kmsFirst, output.Warn, reasonPlaintextWrites},
+		{"plaintext of an unknown resource", encrypted + strings.Replace(plaintext, `resource="secrets",`, "", 1), "", output.Skip, ""},
+		{"broken by a reload", polled + plaintext + reloaded + loaded(identityFirst), identityFirst, output.Fail, reasonPlaintextWrites},
+		{"repaired by a reload", encrypted + plaintext + reloaded + loaded(kmsFirst), kmsFirst, output.Pass, ""},
+		{"file not loaded", polled + loaded(identityFirst), kmsFirst, output.Fail, reasonConfigNotLoaded},
+	} {
+		e := &checkEnv{opts: Options{APIServerMetrics: writeInput(c.metrics)}, running: &providerStatus{keyID: keyID}}
+		if c.file != "" {
+			e.opts.EncryptionConfig = writeInput(c.file)
+			e.encryption, _ = readEncryptionConfig(e.opts.EncryptionConfig)
+		}
+		if got := checkAPIServerWrites(t.Context(), e); got.Result != c.result || got.Reason != c.reason {
+			t.Errorf("%s: got %+v, want %s %s", c.name, got, c.result, c.reason)
+		}
+	}
+}

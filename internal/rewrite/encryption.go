@@ -1,0 +1,85 @@
+package rewrite
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/baokms/baokms/internal/apiservermetrics"
+)
+
+// ErrPlaintextWrites means that a rewrite stopped because the API server's EncryptionConfiguration
+// lists identity first for the resource.
+var ErrPlaintextWrites = errors.New("the API server writes plaintext, so a rewrite decrypts the objects")
+
+// encryptionGuard follows the API server's write counters. They reveal how a resource is stored only
+// after a write, so the guard reads them again after the first writes of each resource.
+type encryptionGuard struct {
+	tracker apiservermetrics.WriteTracker
+	// plaintext lists the resources that the API server is known to write in plaintext.
+	plaintext []string
+	// checked is the last resource whose first writes were checked.
+	checked string
+}
+
+// EnforceEncryption makes later Rewrite calls return ErrPlaintextWrites if the API server is
+// observed to write plaintext. It reports whether the API server has a KMS v2 provider. After an
+// error, nothing is enforced.
+func (r *Rewriter) EnforceEncryption(ctx context.Context) (hasProvider bool, err error) {
+	metrics, err := r.readEncryptionMetrics(ctx)
+	if err != nil {
+		return false, err
+	}
+	r.guard = &encryptionGuard{}
+	r.guard.plaintext = r.guard.tracker.Update(metrics)
+	return len(metrics.KeyIDHashes) > 0, nil
+}
+
+// hasUncheckedWrites reports whether the first writes of the current resource await checkEncryption.
+func (r *Rewriter) hasUncheckedWrites() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.guard != nil && r.progress.Written > 0 && r.guard.checked != r.progress.Resource.String()
+}
+
+// checkEncryption returns ErrPlaintextWrites if the current resource is written in plaintext. No
+// patches may be in flight.
+func (r *Rewriter) checkEncryption(ctx context.Context) error {
+	if r.guard == nil {
+		return nil
+	}
+	resource := r.progress.Resource.String()
+	if r.hasUncheckedWrites() {
+		metrics, err := r.readEncryptionMetrics(ctx)
+		if err != nil {
+			return err
+		}
+		r.guard.plaintext, r.guard.checked = r.guard.tracker.Update(metrics), resource
+		// Before the first write, plaintext without a resource name could be an intentional exclusion.
+		if slices.Contains(r.guard.plaintext, apiservermetrics.UnknownResource) {
+			return ErrPlaintextWrites
+		}
+	}
+	if slices.Contains(r.guard.plaintext, resource) {
+		return ErrPlaintextWrites
+	}
+	return nil
+}
+
+func (r *Rewriter) readEncryptionMetrics(ctx context.Context) (*apiservermetrics.Snapshot, error) {
+	var body []byte
+	err := r.callWithRetry(ctx, func() (err error) {
+		body, err = newMetricsRequest(r.server.Discovery().RESTClient(), apiservermetrics.Families...).Do(ctx).Raw()
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("reading the API server's /metrics: %w", err)
+	}
+	metrics, err := apiservermetrics.Parse(bytes.NewReader(body))
+	if err != nil {
+		return nil, fmt.Errorf("parsing the API server's /metrics: %w", err)
+	}
+	return metrics, nil
+}

@@ -1,0 +1,121 @@
+package backup
+
+import (
+	"io/fs"
+	"net/http"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/baokms/baokms/internal/controller/openbaocluster/snapshot"
+)
+
+func TestDirectoryStore(t *testing.T) {
+	t.Parallel()
+	testStore(t, newDirectoryStore)
+}
+
+func newDirectoryStore(t *testing.T) store {
+	dir := t.TempDir()
+	must(t, os.Mkdir(filepath.Join(dir, "lost+found"), 0))
+	return store{
+		flags: []string{"--dir", dir},
+		listFiles: func(t *testing.T) []string {
+			names, err := fs.Glob(os.DirFS(dir), "*/*")
+			must(t, err)
+			return names
+		},
+		writeFile: func(t *testing.T, name, content string) {
+			must(t, os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600))
+		},
+	}
+}
+
+// testStore runs the scenarios that apply to every kind of store. newStore returns an empty one.
+func testStore(t *testing.T, newStore func(*testing.T) store) {
+	bao, other := startServer(t), startServer(t)
+
+	t.Run("an empty cluster keeps the backups of a lost one", func(t *testing.T) {
+		s := newStore(t)
+		s.expectSuccess(t, "check-backups")
+		lost := s.expectSuccess(t, bao.snapshotArgs()...)
+		s.expectError(t, snapshot.ErrBackupsExist, "check-backups")
+		s.expectSuccess(t, "check-backups", "--ignore-up-to", lost.File)
+
+		s.expectSuccess(t, other.snapshotArgs()...)
+		latest := s.expectSuccess(t, other.snapshotArgs()...)
+		s.expectSnapshots(t, lost, latest)
+		if !slices.Equal(latest.OtherClusterIDs, []string{path.Dir(lost.File)}) {
+			t.Errorf("other cluster IDs = %q, want that of %s", latest.OtherClusterIDs, lost.File)
+		}
+		s.expectError(t, snapshot.ErrBackupsExist, "check-backups", "--ignore-up-to", lost.File)
+	})
+	t.Run("a restored cluster keeps the backups of its source", func(t *testing.T) {
+		s := newStore(t)
+		source := s.expectSuccess(t, bao.snapshotArgs("--owner=source")...)
+		s.expectSnapshots(t, source, s.expectSuccess(t, bao.snapshotArgs("--owner=restored")...))
+	})
+	t.Run("a backup from a fast clock does not remain the newest", func(t *testing.T) {
+		s := newStore(t)
+		clusterID := path.Dir(s.expectSuccess(t, bao.snapshotArgs()...).File)
+		future := clusterID + "/29990101T000000.000Z.snap"
+		s.writeFile(t, future, "stale")
+		latest := s.expectSuccess(t, bao.snapshotArgs()...)
+		s.expectError(t, snapshot.ErrBackupsExist, "check-backups", "--ignore-up-to", future)
+		if selected := s.expectSuccess(t, "check-backups", "--cluster-id", clusterID); selected.File != latest.File {
+			t.Errorf("a restore selects %s, want %s", selected.File, latest.File)
+		}
+	})
+	t.Run("lowering keep retains recent backups", func(t *testing.T) {
+		s := newStore(t)
+		args := append([]string{"snapshot", "--keep=1"}, bao.flags...)
+		s.expectSnapshots(t, s.expectSuccess(t, args...), s.expectSuccess(t, args...))
+	})
+	t.Run("the last backup of a deleted key is retained", func(t *testing.T) {
+		s, args := newStore(t), bao.snapshotArgs("--key", bao.Mount()+"/keys/deleted", "--key=unmounted/keys/a")
+		must(t, bao.CreateKey(t.Context(), "deleted", nil))
+		s.expectSuccess(t, args...)
+		lastCopy := s.expectSuccess(t, args...)
+		must(t, bao.DeleteKey(t.Context(), "deleted"))
+		s.expectSuccess(t, args...)
+		s.expectSnapshots(t, lastCopy, s.expectSuccess(t, args...))
+	})
+	t.Run("a failed snapshot prunes nothing", func(t *testing.T) {
+		s := newStore(t)
+		first, second := s.expectSuccess(t, bao.snapshotArgs()...), s.expectSuccess(t, bao.snapshotArgs("--keep=2")...)
+		if report := s.run(t, bao.snapshotArgs("--role=unknown")...); report.Error == "" {
+			t.Error("the snapshot succeeded with an unknown role")
+		}
+		s.expectSnapshots(t, first, second)
+	})
+	for name, suffix := range map[string]string{"snapshot": "", "manifest": ".json"} {
+		t.Run("a corrupt "+name+" is reported and prunes nothing", func(t *testing.T) {
+			s := newStore(t)
+			intact, corrupt := s.expectSuccess(t, bao.snapshotArgs()...), s.expectSuccess(t, bao.snapshotArgs("--keep=2")...)
+			s.writeFile(t, corrupt.File+suffix, strings.Repeat("x", int(corrupt.Size)))
+			s.expectError(t, snapshot.ErrCorrupt, "check-backups", "--cluster-id", path.Dir(corrupt.File))
+			s.expectSnapshots(t, intact, corrupt, s.expectError(t, snapshot.ErrCorrupt, bao.snapshotArgs()...))
+		})
+	}
+	t.Run("a restore rejects an older version and a different seal", func(t *testing.T) {
+		s := newStore(t)
+		clusterID := "--cluster-id=" + path.Dir(s.expectSuccess(t, bao.snapshotArgs()...).File)
+		if report := s.run(t, "check-backups", clusterID, "--openbao-version=2.0.0"); !strings.Contains(report.Error, "2.0.0") {
+			t.Errorf("report = %+v, want an error about the version", report)
+		}
+		if report := s.run(t, append([]string{"restore", clusterID}, other.flags...)...); !strings.Contains(report.Error, "400") {
+			t.Errorf("report = %+v, want OpenBao to reject the snapshot with status 400", report)
+		}
+		must(t, other.Root().Do(t.Context(), http.MethodGet, "sys/mounts", nil, nil))
+	})
+	t.Run("a repeated restore keeps newer data", func(t *testing.T) {
+		s := newStore(t)
+		clusterID := "--cluster-id=" + path.Dir(s.expectSuccess(t, bao.snapshotArgs()...).File)
+		must(t, bao.CreateKey(t.Context(), "newer", nil))
+		s.expectSuccess(t, append([]string{"restore", clusterID}, bao.flags...)...)
+		must(t, bao.Root().Do(t.Context(), http.MethodGet, bao.Mount()+"/keys/newer", nil, nil))
+	})
+}

@@ -1,0 +1,26 @@
+package doctor
+
+import (
+	"testing"
+
+	kmsapi "k8s.io/kms/apis/v2"
+
+	"github.com/baokms/baokms/internal/provider/cli/doctor"
+	"github.com/baokms/baokms/internal/provider/cli/output"
+	"github.com/baokms/baokms/test/framework/kmstest"
+)
+
+func TestOwnCommandsDoNotCountAsAPIServer(t *testing.T) {
+	t.Parallel()
+	node := newNode(t, sharedOpenBao(t), nodeOptions{})
+	node.startProvider(t)
+	runDoctor(t, node)
+	assertFindings(t, doctor.Probe(t.Context(), node.files.Socket, ""))
+	r := runDoctor(t, node)
+	assertCheck(t, r, "apiserver.usage", output.Skip, "", "no API server")
+	assertCheck(t, r, "apiserver.writes", output.Skip, "", "--api-server-metrics")
+
+	_, err := kmstest.NewClient(t, node.provider).Status(t.Context(), &kmsapi.StatusRequest{})
+	must(t, err)
+	assertPassed(t, runDoctor(t, node), "apiserver.usage")
+}
