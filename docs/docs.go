@@ -1,15 +1,19 @@
-// Package docs embeds the documentation that ships inside the binaries.
+// Package docs embeds guides whose commands the tests and demos run.
 package docs
 
 import _ "embed"
 
-// Install is the content of install.md, which `bao-kms-provider init` copies to its output
-// directory.
+// Install is the content of install/manual.md.
 //
-//go:embed install.md
+//go:embed install/manual.md
 var Install string
 
-// MigrateKey is the content of migrate-key.md, which replaces Install for a key migration.
+// Migrate is the content of install/migrate.md.
+//
+//go:embed install/migrate.md
+var Migrate string
+
+// MigrateKey is the content of migrate-key.md.
 //
 //go:embed migrate-key.md
 var MigrateKey string

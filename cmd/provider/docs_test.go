@@ -23,6 +23,11 @@ func TestDocumentedCommandsAreValid(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	guides, err := filepath.Glob("../../docs/install/*.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	pages = append(pages, guides...)
 	found := 0
 	for _, page := range append(pages, "../../README.md") {
 		found += clitest.CheckDocument(t, page, func(stdout *bytes.Buffer) *cobra.Command {

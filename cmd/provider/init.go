@@ -13,23 +13,26 @@ import (
 
 func (a *app) newInitCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "init --dir DIRECTORY",
+		Use:   "init NAME",
 		Short: "Generate the installation files for a control plane",
-		Long: `init generates the files for a control plane in a new or empty directory: an
-OpenBao setup script, the provider configuration, a systemd unit or static pod
-manifest, the API server's EncryptionConfiguration, and the installation guide.
-It is non-interactive, never overwrites files, and makes no network requests.
+		Long: `init generates the files for the cluster NAME in a directory of the same name:
+the provider configuration, an OpenBao setup script, and one bundle per
+control-plane node, with that node's client certificate. It is non-interactive
+and makes no network requests.
 
-Identity fields are bound to all encrypted data and can never change, so they
-have no defaults. init rejects any value that the provider would reject.`,
-		Example: `  bao-kms-provider init --dir ./openbao-kms \
-    --address https://openbao.example.net:8200 --instance-id bao-prod-a \
-    --transit-mount transit-kms --transit-key workload-a \
-    --provider-name openbao-kms-workload-a --cluster-id workload-a \
-    --transit-mount-id transit-kms-prod --key-lineage-id workload-a-2026 \
-    --jwt-issuer https://issuer.example.net --jwt-audience openbao \
-    --jwt-subject control-plane-node`,
-		Args: cobra.NoArgs,
+NAME determines the identity, which is bound to all encrypted data and can never
+change. Each cluster that uses the same OpenBao needs its own name.
+
+Run init again to add nodes, to renew certificates that are past half of their
+lifetime, or to update the bundles after you edit config.yaml. It reuses the
+identity and the flags of earlier runs.`,
+		Example: `  # Generate the files for three nodes
+  bao-kms-provider init workload-a --address https://openbao.example.net:8200 \
+    --ca ca.pem --nodes cp-1,cp-2,cp-3
+
+  # Add a node
+  bao-kms-provider init workload-a --nodes cp-4`,
+		Args: cobra.MaximumNArgs(1),
 	}
 	o := setup.Defaults()
 	o.Build = version.Get()
@@ -38,7 +41,16 @@ have no defaults. init rejects any value that the provider would reject.`,
 		addFlag(cmd, f)
 	}
 	output := cli.AddOutputFlag(cmd)
-	cmd.RunE = func(*cobra.Command, []string) error {
+	cmd.RunE = func(_ *cobra.Command, args []string) error {
+		if len(args) == 0 {
+			return cli.UsageError("a cluster name is required, for example: init workload-a")
+		}
+		o.Name = args[0]
+		for _, f := range o.Flags() {
+			if cmd.Flags().Changed(f.Name) {
+				o.ExplicitFlags = append(o.ExplicitFlags, f.Name)
+			}
+		}
 		r, err := setup.Init(o)
 		if _, ok := errors.AsType[*setup.FlagError](err); ok {
 			return cli.Exit(cli.ExitUsage, err)
@@ -64,6 +76,8 @@ func addFlag(cmd *cobra.Command, f setup.Flag) {
 	switch {
 	case f.Choices != nil:
 		cli.RegisterCompletion(cmd, f.Name, cobra.ShellCompDirectiveNoFileComp, f.Choices...)
+	case f.Name == "ca", f.Name == "migrate-from", f.Name == "talos-config":
+		cli.RegisterCompletion(cmd, f.Name, cobra.ShellCompDirectiveDefault)
 	case f.Name == "dir":
 		cli.RegisterCompletion(cmd, f.Name, cobra.ShellCompDirectiveFilterDirs)
 	}

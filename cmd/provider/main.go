@@ -17,8 +17,6 @@ import (
 	"os/signal"
 	"syscall"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/baokms/baokms/internal/cli"
 	"github.com/baokms/baokms/internal/provider/config"
 	"github.com/baokms/baokms/internal/provider/observe"
@@ -61,13 +59,12 @@ func (a *app) run(ctx context.Context, args []string) int {
 	return code
 }
 
-// hardenProcess disables core dumps, and ptrace and /proc/PID/mem access by other processes of the
-// same user. It must run before any secret is read. It also discards the output of the standard
-// logger, which libraries use for unsanitized data: net/http, for example, logs the content of
-// unsolicited responses (docs/design/overview.md, invariant 10).
+// hardenProcess protects the process's memory, and must run before any secret is read.
+// It also discards the output of the standard logger, which libraries use for unsanitized data:
+// net/http, for example, logs unsolicited responses (docs/design/overview.md, invariant 10).
 func hardenProcess() error {
-	if err := unix.Prctl(unix.PR_SET_DUMPABLE, 0, 0, 0, 0); err != nil {
-		return fmt.Errorf("cannot mark the process as non-dumpable: %w; check that the kernel and any sandbox allow prctl", err)
+	if err := protectMemory(); err != nil {
+		return err
 	}
 	log.SetOutput(io.Discard)
 	return nil

@@ -46,8 +46,8 @@ to update an existing role.`,
 	var script setup.ScriptOptions
 	cmd.Flags().StringVar(&script.Backend, "backend", setup.OpenBao, "Server that the --setup script configures: openbao or vault")
 	cli.RegisterCompletion(cmd, "backend", cobra.ShellCompDirectiveNoFileComp, setup.OpenBao, setup.Vault)
-	cmd.Flags().StringVar(&script.CommonName, "cert-common-name", "",
-		"Common name of the nodes' certificates, for --setup with auth.method cert")
+	cmd.Flags().StringSliceVar(&script.CommonNames, "cert-common-name", nil,
+		"Common names of all nodes' certificates, for --setup with auth.method cert")
 	cmd.Flags().StringSliceVar(&script.BoundCIDRs, "bound-cidrs", nil,
 		"Source addresses or CIDR blocks that may use the role, for --setup")
 	cmd.RunE = func(*cobra.Command, []string) error {

@@ -77,7 +77,7 @@ func runDemo(ctx context.Context, out *console, keepRunning bool) (runErr, clean
 		<-ctx.Done()
 		return nil, nil
 	}
-	d.printHeading("Done. VERBOSE=1 shows details; DEMO_KEEP=1 keeps the servers running. Next: docs/install.md")
+	d.printHeading("Done. VERBOSE=1 shows details; DEMO_KEEP=1 keeps the servers running. Next: docs/quick-start.md")
 	return nil, nil
 }
 

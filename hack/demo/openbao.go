@@ -54,7 +54,7 @@ func (d *clusterDemo) run(ctx context.Context, t *standaloneT) error {
 		return err
 	}
 
-	d.printHeading("Connect a provider outside the cluster (docs/install.md)")
+	d.printHeading("Connect a provider outside the cluster (docs/install/manual.md)")
 	if err := d.runStep("Create the Transit key, policy and auth role, and start the provider", func() error {
 		return t.catchFatal(func() {
 			d.RunGuide("fetch-ca", "login")
@@ -67,7 +67,7 @@ func (d *clusterDemo) run(ctx context.Context, t *standaloneT) error {
 	}); err != nil {
 		return err
 	}
-	d.printCommand("bao-kms-provider init --address https://openbao.example.net:8200 …")
+	d.printCommand("bao-kms-provider init workload-a --address https://openbao.example.net:8200 --ca ca.pem …")
 	d.printLine("The provider now receives ten Encrypt requests per second.")
 
 	d.printHeading("Operate the cluster under load")

@@ -28,7 +28,7 @@ import (
 )
 
 // TestInPlaceMigration replaces openbao-kubernetes-kms with this provider and rolls back, using the
-// commands in docs/install.md. A fake stands in for openbao-kubernetes-kms. It is based on that
+// commands in docs/install/migrate.md. A fake stands in for openbao-kubernetes-kms. It is based on that
 // project's published key ID, annotations, associated data, configuration fields and state schema.
 func TestInPlaceMigration(t *testing.T) {
 	t.Parallel()
@@ -98,7 +98,7 @@ func TestInPlaceMigration(t *testing.T) {
 	// runBlock runs a code block line by line, simulating the systemctl commands.
 	runBlock := func(marker string) string {
 		t.Helper()
-		block := doctest.Code(t, docs.Install, marker)
+		block := doctest.Code(t, docs.Migrate, marker)
 		output := ""
 		for line := range strings.Lines(block) {
 			switch strings.TrimSpace(line) {

@@ -42,7 +42,7 @@ func (r *jwtRole) mergeFields(fields map[string]any) map[string]any {
 	return maps.Clone(r.fields)
 }
 
-// defaultRole returns the JWT role recommended in docs/install.md.
+// defaultRole returns the JWT role that the setup script of init creates.
 func defaultRole() map[string]any {
 	return map[string]any{
 		"role_type":               "jwt",

@@ -118,7 +118,7 @@ func (rc *reconciliation) setKeysCondition() {
 		{reasonKeyNotBackedUp, "Providers may be using key versions that have no backup: %s. Check the SnapshotsReady " +
 			"condition and the snapshot Jobs; see docs/openbao/backup.md."},
 		{reasonKeyBackupPending, "Waiting for a snapshot of the latest version of %s."},
-		{reasonKeyNotCreated, "Keys have not been created yet: %s. See docs/install.md."},
+		{reasonKeyNotCreated, "Keys have not been created yet: %s. See docs/install/init.md."},
 	} {
 		if names := rc.listKeysWithReason(problem.reason); names != "" {
 			rc.markFalse(v1alpha1.ConditionKMSKeysReady, problem.reason, problem.format, names)

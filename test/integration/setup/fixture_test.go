@@ -162,7 +162,7 @@ func (n *node) writeCredentials(t *testing.T) {
 }
 
 // installFiles creates the tmpfiles.d directories under n.root and installs the files as
-// docs/install.md describes. It adapts them to the relocated paths and the test's group.
+// docs/install/manual.md describes. It adapts them to the relocated paths and the test's group.
 func (n *node) installFiles(t *testing.T) {
 	t.Helper()
 	read := func(name string) string {

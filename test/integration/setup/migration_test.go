@@ -25,7 +25,7 @@ import (
 )
 
 // migration is a control plane with two API servers and one etcd that migrates to this provider by
-// following docs/install.md.
+// following docs/install/manual.md.
 type migration struct {
 	*node
 	t       *testing.T
@@ -40,7 +40,7 @@ type apiServer struct {
 	encryptionConfig, kubeconfig string
 }
 
-// Markers of the code blocks in docs/install.md that install each EncryptionConfiguration.
+// Markers of the code blocks in docs/install/manual.md that install each EncryptionConfiguration.
 const (
 	prepareConfig  = "rollback-disable-encryption" // installs the same file as the installation step
 	encryptConfig  = "enable-encryption"
@@ -143,7 +143,7 @@ func (m *migration) rewriteAndAssertUnused(providers string) {
 	}
 }
 
-// runDocumentedCommands runs a code block from docs/install.md against s and returns its output.
+// runDocumentedCommands runs a code block from docs/install/manual.md against s and returns its output.
 func (m *migration) runDocumentedCommands(s *apiServer, marker string) string {
 	m.t.Helper()
 	return m.runScript(s, doctest.Code(m.t, docs.Install, marker))

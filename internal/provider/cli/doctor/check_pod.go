@@ -86,5 +86,5 @@ func checkPodVolumes(_ context.Context, e *checkEnv) output.Check {
 	}
 	return newFailure(reasonNoVolume, "the static pod does not mount the directory of "+joinWithAnd(missing),
 		"add the directory to the pod's volumes and volumeMounts at the same path, or regenerate "+
-			"the manifest with 'bao-kms-provider init' (pass --report-socket to include the report socket)")
+			"the manifest with 'bao-kms-provider init'")
 }

@@ -275,9 +275,9 @@ func restorationPlanReport() *Report {
 func initReport() *Report {
 	r := &Report{
 		Files: []File{
-			{"config.yaml", "0640", "/etc/openbao-kms/config.yaml", "the provider's configuration, the same on every control-plane node"},
-			{"encryption-config.yaml", "0600", "/etc/kubernetes/encryption-config.yaml", "the EncryptionConfiguration for kube-apiserver"},
-			{"policy.hcl", "0644", "", "the ACL policy, for the OpenBao administrator"},
+			{"config.yaml", false, "the provider's configuration, the same on every control-plane node"},
+			{"encryption-config.yaml", true, "the EncryptionConfiguration for kube-apiserver"},
+			{"policy.hcl", true, "the ACL policy, for the OpenBao administrator"},
 		},
 		Next: []Step{
 			{"As an OpenBao administrator, write the policy and prevent encrypt requests from creating keys", []string{

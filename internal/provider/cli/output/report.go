@@ -169,10 +169,8 @@ type Change struct {
 type File struct {
 	// Name is relative to the output directory.
 	Name string `json:"name"`
-	// Mode is the file mode in octal, such as "0640".
-	Mode string `json:"mode"`
-	// Target is the installation path on the node, or empty if the file is not installed there.
-	Target string `json:"target,omitempty"`
+	// Changed reports whether this run created or updated the file.
+	Changed bool `json:"changed"`
 	// Purpose is a short description of the file.
 	Purpose string `json:"purpose"`
 }

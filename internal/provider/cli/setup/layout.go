@@ -1,5 +1,7 @@
 package setup
 
+import "github.com/baokms/baokms/internal/bundle"
+
 // Names and paths on a control-plane node, which the templates repeat. They are not configurable,
 // so that units, mounts and documentation are consistent across nodes. config.Instance defines
 // those that differ between the providers on one node.
@@ -11,11 +13,11 @@ const (
 	reportGID   = "10002"
 
 	configDir  = "/etc/openbao-kms"
-	caPath     = configDir + "/ca.pem"
-	jwtPath    = configDir + "/jwt"
-	certPath   = configDir + "/client.pem"
-	keyPath    = configDir + "/client-key.pem"
-	secretPath = configDir + "/secret-id"
+	caPath     = configDir + "/" + caFile
+	jwtPath    = configDir + "/" + jwtFile
+	certPath   = configDir + "/" + certFile
+	keyPath    = configDir + "/" + keyFile
+	secretPath = configDir + "/" + secretIDFile
 
 	socketDir = "/run/openbao-kms"
 	reportDir = "/run/openbao-kms-report"
@@ -35,21 +37,53 @@ const (
 	talosEncryptionPath = "/system/secrets/kubernetes/kube-apiserver/encryptionconfig.yaml"
 )
 
-// The names of the files that init writes.
+// Names in the output directory.
 const (
-	configFile     = "config.yaml"
-	encryptionFile = "encryption-config.yaml"
-	prepareFile    = "encryption-config-prepare.yaml"
-	finalFile      = "encryption-config-final.yaml"
-	kubeadmFile    = "kubeadm-apiserver.yaml"
-	rancherFile    = "rancher-apiserver.yaml"
-	talosFile      = "talos-apiserver.yaml"
-	talosPodFile   = "talos-provider.yaml"
-	setupFile      = "openbao.sh"
-	guideFile      = "install.md"
-	migrationFile  = "migrate-key.md"
-	sysusersFile   = "sysusers.conf"
-	tmpfilesFile   = "tmpfiles.conf"
-	unitFile       = "bao-kms-provider.service"
-	manifestFile   = "bao-kms-provider.yaml"
+	configFile      = bundle.ConfigFile
+	settingsFile    = "init.yaml"
+	planFile        = "plan.yaml"
+	setupFile       = "openbao.sh"
+	caFile          = "ca.pem"
+	clientCAFile    = "client-ca.pem"
+	gitignoreFile   = ".gitignore"
+	clientCAKeyFile = "private/client-ca-key.pem"
+	migrateFromFile = "private/migrate-from.yaml"
+	talosConfigFile = "private/talos-config.yaml"
+	credentialDir   = "private/nodes"
 )
+
+// gitignore lists the public files, so that the files of an extracted bundle are also ignored.
+const gitignore = `# Bundles and private/ contain credentials. Only the following files are public.
+*
+!/.gitignore
+!/ca.pem
+!/client-ca.pem
+!/config.yaml
+!/init.yaml
+!/issuer.pem
+!/openbao.sh
+!/plan.yaml
+`
+
+// Names in a bundle, in addition to those that package bundle defines.
+const (
+	certFile           = "client.pem"
+	keyFile            = "client-key.pem"
+	jwtFile            = "jwt"
+	secretIDFile       = "secret-id"
+	unitFile           = "bao-kms-provider.service"
+	manifestFile       = "bao-kms-provider.yaml"
+	rancherFile        = "rancher-apiserver.yaml"
+	rancherScriptFile  = "install.sh"
+	talosAPIServerFile = "talos-apiserver.yaml"
+	talosFilesFile     = "talos-files.yaml"
+	talosPodFile       = "talos-provider.yaml"
+)
+
+// anyNode is the node name of a bundle that all control-plane nodes share.
+const anyNode = "control-plane"
+
+const docsURL = "https://github.com/baokms/baokms/blob/main/docs/"
+
+// credentialFile returns the path of a node's credential, relative to the output directory.
+func credentialFile(node, name string) string { return credentialDir + "/" + node + "/" + name }

@@ -74,18 +74,32 @@ func expandAliases(n *yaml.Node) *yaml.Node {
 }
 
 // encryptionPathFix explains how to locate the existing file.
-const encryptionPathFix = "use the path in kube-apiserver's --encryption-provider-config flag"
+const encryptionPathFix = "use a copy of the file in kube-apiserver's --encryption-provider-config flag"
 
-// readEncryptionConfig reads and validates the existing file. On failure, it returns the problem
-// and its remedy.
-func readEncryptionConfig(path string) (c encryptionConfig, text, fix string) {
-	raw, err := os.ReadFile(path)
-	if err != nil {
-		if pathError, ok := errors.AsType[*fs.PathError](err); ok {
-			err = pathError.Err
-		}
-		return c, "cannot be read: " + err.Error(), encryptionPathFix + ", and run init as root"
+// readInput reads a file that a flag refers to. A problem omits the path, which is a flag value.
+func readInput(path string) (content []byte, problem string) {
+	content, err := os.ReadFile(path)
+	if pathError, ok := errors.AsType[*fs.PathError](err); ok {
+		err = pathError.Err
 	}
+	if err != nil {
+		return nil, "cannot be read: " + err.Error()
+	}
+	return content, ""
+}
+
+func readMigrationSource(path string) (s migrationSource) {
+	if s.content, s.problem = readInput(path); s.problem != "" {
+		s.fix = encryptionPathFix
+		return s
+	}
+	s.config, s.problem, s.fix = parseEncryptionConfig(s.content)
+	return s
+}
+
+// parseEncryptionConfig validates the existing file. On failure, it returns the problem and its
+// remedy.
+func parseEncryptionConfig(raw []byte) (c encryptionConfig, text, fix string) {
 	strict := yaml.NewDecoder(bytes.NewReader(raw))
 	strict.KnownFields(true) // unknown fields would be silently dropped
 	// The API server also accepts the legacy kind EncryptionConfig, which Talos uses.
@@ -137,8 +151,9 @@ func newestInstance(providers []provider) (newest config.Instance) {
 	return newest
 }
 
-// migrationSource is the result of readEncryptionConfig.
+// migrationSource is the --migrate-from file, or the problem with it.
 type migrationSource struct {
+	content      []byte
 	config       encryptionConfig
 	problem, fix string
 }
@@ -154,7 +169,9 @@ func (o Options) withMigrationSource() Options {
 	if o.MigrateFrom == "" {
 		return o
 	}
-	o.source.config, o.source.problem, o.source.fix = readEncryptionConfig(o.MigrateFrom)
+	if o.source.content == nil { // a pipe can be read only once
+		o.source = readMigrationSource(o.MigrateFrom)
+	}
 	for _, g := range o.source.config.Resources {
 		o.instance = max(o.instance, newestInstance(g.Providers)+1)
 	}

@@ -29,8 +29,10 @@ var scriptDialects = map[string]scriptDialect{
 type ScriptOptions struct {
 	// Backend is OpenBao, the default, or Vault.
 	Backend string
-	// CommonName is the common name of the nodes' client certificates, for the cert auth method.
-	CommonName string
+	// CommonNames lists the client certificates that may log in, for the cert auth method.
+	CommonNames []string
+	// Nodes lists the nodes that get their own AppRole SecretID. If it is empty, they share one.
+	Nodes []string
 	// BoundCIDRs lists the source addresses or CIDR blocks that may log in and use a token. If it is
 	// empty, the script does not set the role's binding.
 	BoundCIDRs []string
@@ -44,7 +46,7 @@ type ScriptOptions struct {
 func RenderOpenBaoScript(c *config.Config, o ScriptOptions) (string, error) {
 	dialect, ok := scriptDialects[cmp.Or(o.Backend, OpenBao)]
 	if !ok {
-		return "", &FlagError{[]config.Problem{newFlagProblem("backend", "must be one of openbao, vault", "use a supported value")}}
+		return "", newFlagError("backend", "must be one of openbao, vault", "use a supported value")
 	}
 	cidrs, err := formatCIDRs(o.BoundCIDRs)
 	if err != nil {
@@ -54,14 +56,15 @@ func RenderOpenBaoScript(c *config.Config, o ScriptOptions) (string, error) {
 		*config.Config
 		scriptDialect
 		// Mount is the auth method's mount path without the auth/ prefix.
-		Mount, Role, CommonName string
-		// BoundCIDRs is a comma-separated list.
-		BoundCIDRs string
+		Mount, Role string
+		// CommonNames and BoundCIDRs are comma-separated lists.
+		CommonNames, BoundCIDRs string
+		Nodes                   []string
 		// Policy is the policy in HCL. PolicyName is derived from the key path, so that two control
 		// planes cannot share a policy by accident. OpenBao lowercases policy names.
 		Policy, PolicyName string
 	}{
-		Config: c, scriptDialect: dialect, CommonName: o.CommonName, BoundCIDRs: cidrs,
+		Config: c, scriptDialect: dialect, CommonNames: strings.Join(o.CommonNames, ","), Nodes: o.Nodes, BoundCIDRs: cidrs,
 		Policy:     policy.Render(c.Transit.MountPath, c.Transit.KeyName),
 		PolicyName: strings.ToLower(c.Transit.MountPath + "/" + c.Transit.KeyName),
 	}
@@ -76,8 +79,10 @@ func RenderOpenBaoScript(c *config.Config, o ScriptOptions) (string, error) {
 	if a := c.Auth.Cert; a != nil {
 		v.Mount, v.Role = a.MountPath, a.Name
 		p.checkRoleName("auth.cert.name", a.Name)
-		if text, fix := checkCommonName(o.CommonName); text != "" {
-			return "", &FlagError{[]config.Problem{newFlagProblem("cert-common-name", text, fix)}}
+		for name := range strings.SplitSeq(v.CommonNames, ",") { // an empty list yields an empty name
+			if text, fix := checkCommonName(name); text != "" {
+				return "", newFlagError("cert-common-name", text, fix)
+			}
 		}
 	}
 	if a := c.Auth.JWT; a != nil {
@@ -167,9 +172,9 @@ func formatCIDRs(entries []string) (string, error) {
 			block, err = address.Prefix(address.BitLen())
 		}
 		if err != nil || block != block.Masked() {
-			return "", &FlagError{[]config.Problem{newFlagProblem("bound-cidrs",
+			return "", newFlagError("bound-cidrs",
 				"contains an entry that is neither an IP address nor a CIDR block without host bits",
-				"use entries such as 192.0.2.10 or 192.0.2.0/28")}}
+				"use entries such as 192.0.2.10 or 192.0.2.0/28")
 		}
 		blocks = append(blocks, block.String())
 	}

@@ -3,9 +3,11 @@ package setup
 import (
 	"cmp"
 	"net/url"
+	"reflect"
 	"strconv"
 	"strings"
 
+	"github.com/baokms/baokms/internal/bundle"
 	"github.com/baokms/baokms/internal/provider/config"
 	"github.com/baokms/baokms/internal/version"
 )
@@ -13,17 +15,21 @@ import (
 // Values of Options.For. K3s, RKE2 and Talos each configure the API server differently. The
 // provider runs as a systemd service on k3s and RKE2, and as a static pod on Talos.
 const (
-	Systemd   = "systemd"
-	StaticPod = "static-pod"
-	K3s       = "k3s"
-	RKE2      = "rke2"
-	Talos     = "talos"
+	Systemd   = bundle.Systemd
+	StaticPod = bundle.StaticPod
+	K3s       = bundle.K3s
+	RKE2      = bundle.RKE2
+	Talos     = bundle.Talos
 )
 
 // Options holds the values of the init flags, which Flags describes. Start from Defaults. Fields
 // are used verbatim, and an empty field is treated as unset.
 type Options struct {
-	Dir, For, Backend string
+	// Name is the cluster name, from which the identity is derived.
+	Name string
+
+	Dir, For, Backend, CA string
+	Nodes                 []string
 
 	Address, TLSServerName, CACertFile string
 	InstanceID, Namespace              string
@@ -31,6 +37,7 @@ type Options struct {
 	AuthMethod, AuthMount, AuthRole             string
 	JWTFile, JWTIssuer, JWTAudience, JWTSubject string
 	CertFile, CertKeyFile, CertCommonName       string
+	CertDays                                    int
 	SecretIDFile                                string
 	BoundCIDRs                                  []string
 
@@ -46,6 +53,12 @@ type Options struct {
 	Image           string
 	UserID, GroupID int
 
+	TalosConfig string
+	NewCluster  bool
+
+	// ExplicitFlags lists the flags on the command line. Other flags that have their default value
+	// take the value of the previous run.
+	ExplicitFlags []string
 	// Build is the build information for the report. It has no flag.
 	Build version.Info
 
@@ -53,6 +66,9 @@ type Options struct {
 	// withMigrationSource sets both.
 	source   migrationSource
 	instance config.Instance
+	// savedConfig and savedFingerprint are from the previous run. withSavedOptions sets both.
+	savedConfig      []byte
+	savedFingerprint string
 }
 
 // Defaults returns the options of a command line without flags.
@@ -62,7 +78,11 @@ func Defaults() Options {
 		For:            Systemd,
 		Backend:        OpenBao,
 		CACertFile:     caPath,
-		AuthMethod:     config.MethodJWT,
+		InstanceID:     "openbao",
+		TransitMount:   "transit-kms",
+		ReportSocket:   true,
+		CertDays:       1825,
+		AuthMethod:     config.MethodCert,
 		JWTFile:        jwtPath,
 		CertFile:       certPath,
 		CertKeyFile:    keyPath,
@@ -94,7 +114,16 @@ type Flag struct {
 	// conditionally required flags. The zero value means no restriction.
 	onlyIf flagCondition
 	field  string // path of the corresponding configuration field
+	// savedAs is the name under which init keeps a copy of the file that the flag refers to.
+	savedAs string
+	// immutable is true if a later run must not change the value.
+	immutable bool
 }
+
+func (f Flag) value() reflect.Value { return reflect.ValueOf(f.Value).Elem() }
+
+// isSetting reports whether the value is saved in settingsFile.
+func (f Flag) isSetting() bool { return f.field == "" && f.savedAs == "" && f.Name != "dir" }
 
 // flagCondition specifies when a flag is required or applicable.
 type flagCondition int
@@ -107,6 +136,7 @@ const (
 	withAppRole
 	withStaticPod
 	withPod
+	withTalos
 )
 
 // selector returns the flag and value that satisfy the condition, or empty strings if the condition
@@ -123,6 +153,8 @@ func (n flagCondition) selector() (flag, value string) {
 		return "for", StaticPod
 	case withPod:
 		return "for", StaticPod + " or " + Talos
+	case withTalos:
+		return "for", Talos
 	}
 	return "", ""
 }
@@ -132,7 +164,7 @@ func (n flagCondition) helpSuffix() string {
 	flag, value := n.selector()
 	switch {
 	case n == always:
-		return " (required)"
+		return " (required in the first run)"
 	case flag != "":
 		return " (required with --" + flag + " " + value + ")"
 	}
@@ -154,6 +186,8 @@ func (n flagCondition) isMet(o *Options) bool {
 		return o.For == StaticPod
 	case withPod:
 		return o.isStaticPod()
+	case withTalos:
+		return o.For == Talos
 	}
 	return false
 }
@@ -161,39 +195,40 @@ func (n flagCondition) isMet(o *Options) bool {
 // Flags returns the init flags, bound to o, in help order.
 func (o *Options) Flags() []Flag {
 	flags := []Flag{
-		{Name: "dir", Value: &o.Dir, requiredIf: always, Example: "openbao-kms",
-			Help: "Output directory, which must be new or empty"},
-		{Name: "for", Value: &o.For, Example: StaticPod, Choices: []string{Systemd, StaticPod, K3s, RKE2, Talos},
-			Help: "Deployment type: systemd, static-pod, k3s or rke2 (both use systemd), or talos (uses a static pod)"},
+		{Name: "address", Value: &o.Address, requiredIf: always, field: "openbao.address", Example: "https://openbao.example.net:8200",
+			Help: "OpenBao address as https://host:port, or a comma-separated list"},
+		{Name: "ca", Value: &o.CA, requiredIf: always, savedAs: caFile, Example: "ca.pem",
+			Help: "PEM file of the CA that verifies OpenBao's certificate"},
+		{Name: "nodes", Value: &o.Nodes, Example: "cp-1,cp-2,cp-3",
+			Help: "Names of the control-plane nodes to add; by default, all nodes share one bundle"},
+		{Name: "dir", Value: &o.Dir, Example: "clusters/workload-a",
+			Help: "Output directory; defaults to NAME"},
+		{Name: "for", Value: &o.For, immutable: true, Example: StaticPod, Choices: []string{Systemd, StaticPod, K3s, RKE2, Talos},
+			Help: "Deployment type: systemd or static-pod (both for kubeadm), k3s, rke2 or talos"},
 
 		{Name: "backend", Value: &o.Backend, Example: Vault, Choices: []string{OpenBao, Vault},
 			Help: "Server that the setup script configures: openbao or vault"},
-		{Name: "address", Value: &o.Address, requiredIf: always, field: "openbao.address", Example: "https://openbao.example.net:8200",
-			Help: "OpenBao address as https://host:port, or a comma-separated list"},
 		{Name: "tls-server-name", Value: &o.TLSServerName, field: "openbao.tlsServerName", Example: "openbao.example.net",
 			Help: "Server name in OpenBao's certificate; defaults to the host of --address"},
 		{Name: "ca-cert-file", Value: &o.CACertFile, field: "openbao.caCertFile", Example: caPath,
-			Help: "Path on the node of the CA bundle that verifies OpenBao's certificate"},
-		{Name: "instance-id", Value: &o.InstanceID, requiredIf: always, field: "openbao.instanceId", Example: "bao-prod-a",
-			Help: "Stable name of the OpenBao cluster; immutable identity field"},
-		{Name: "namespace", Value: &o.Namespace, field: "openbao.namespace", Example: "team/project",
-			Help: "OpenBao namespace, if any; immutable identity field"},
+			Help: "Path on the node at which the --ca file is installed"},
 
-		{Name: "transit-mount", Value: &o.TransitMount, requiredIf: always, field: "transit.mountPath", Example: "transit-kms",
-			Help: "Mount path of the Transit engine; immutable"},
-		{Name: "transit-key", Value: &o.TransitKey, requiredIf: always, field: "transit.keyName", Example: "workload-a",
-			Help: "Name of the cluster's dedicated Transit key; immutable"},
-		{Name: "provider-name", Value: &o.ProviderName, requiredIf: always, field: "transit.keyIdScope.providerName",
-			Example: "openbao-kms-workload-a",
-			Help:    "Provider name, also used in the EncryptionConfiguration; immutable identity field"},
-		{Name: "cluster-id", Value: &o.ClusterID, requiredIf: always, field: "transit.keyIdScope.clusterId", Example: "workload-a",
-			Help: "Stable name of the Kubernetes cluster; immutable identity field"},
-		{Name: "transit-mount-id", Value: &o.TransitMountID, requiredIf: always, field: "transit.keyIdScope.transitMountId",
-			Example: "transit-kms-prod",
-			Help:    "Stable name of the Transit mount, not its path; immutable identity field"},
-		{Name: "key-lineage-id", Value: &o.KeyLineage, requiredIf: always, field: "transit.keyIdScope.keyLineageId",
-			Example: "workload-a-2026",
-			Help:    "Unique ID of the Transit key; immutable, and a re-created key needs a new ID"},
+		{Name: "namespace", Value: &o.Namespace, immutable: true, field: "openbao.namespace", Example: "team/project",
+			Help: "Identity: OpenBao namespace, if any"},
+		{Name: "transit-mount", Value: &o.TransitMount, immutable: true, field: "transit.mountPath", Example: "transit-kms",
+			Help: "Identity: mount path of the Transit engine"},
+		{Name: "transit-key", Value: &o.TransitKey, immutable: true, field: "transit.keyName", Example: "workload-a",
+			Help: "Identity: name of the cluster's dedicated Transit key; defaults to NAME"},
+		{Name: "provider-name", Value: &o.ProviderName, immutable: true, field: "transit.keyIdScope.providerName", Example: "workload-a",
+			Help: "Identity: provider name in the EncryptionConfiguration; defaults to NAME"},
+		{Name: "cluster-id", Value: &o.ClusterID, immutable: true, field: "transit.keyIdScope.clusterId", Example: "workload-a",
+			Help: "Identity: name of the Kubernetes cluster; defaults to NAME"},
+		{Name: "instance-id", Value: &o.InstanceID, immutable: true, field: "openbao.instanceId", Example: "bao-prod-a",
+			Help: "Identity: name of the OpenBao cluster"},
+		{Name: "transit-mount-id", Value: &o.TransitMountID, immutable: true, field: "transit.keyIdScope.transitMountId", Example: "prod",
+			Help: "Identity: name of the Transit mount; defaults to --transit-mount"},
+		{Name: "key-lineage-id", Value: &o.KeyLineage, immutable: true, field: "transit.keyIdScope.keyLineageId", Example: "2026",
+			Help: "Identity: ID of the key, which must be new for a re-created key; defaults to --transit-key"},
 
 		{Name: "auth-method", Value: &o.AuthMethod, field: "auth.method", Example: config.MethodCert,
 			Choices: []string{config.MethodJWT, config.MethodCert, config.MethodAppRole},
@@ -217,19 +252,21 @@ func (o *Options) Flags() []Flag {
 			Help: "Path of the client certificate chain on the node"},
 		{Name: "cert-key-file", Value: &o.CertKeyFile, onlyIf: withCert, field: "auth.cert.keyFile", Example: keyPath,
 			Help: "Path of the private key on the node; empty if --cert-file includes the key"},
-		{Name: "cert-common-name", Value: &o.CertCommonName, requiredIf: withCert, Example: "control-plane-node",
-			Help: "Client certificate common name that the OpenBao role allows"},
+		{Name: "cert-common-name", Value: &o.CertCommonName, onlyIf: withCert, Example: "control-plane-node",
+			Help: "Comma-separated common names of certificates from your own CA; init then issues none"},
+		{Name: "cert-days", Value: &o.CertDays, onlyIf: withCert, Example: "365",
+			Help: "Lifetime in days of the client certificates that init issues"},
 		{Name: "secret-id-file", Value: &o.SecretIDFile, onlyIf: withAppRole, field: "auth.approle.secretIdFile", Example: secretPath,
 			Help: "Path of the AppRole SecretID on the node"},
 
 		{Name: "socket-group", Value: &o.SocketGroup, field: "server.socketGroup", Example: "kube-apiserver",
 			Help: "Group of a non-root API server; defaults to the provider's group"},
-		{Name: "resources", Value: &o.Resources, Example: "secrets,configmaps",
+		{Name: "resources", Value: &o.Resources, immutable: true, Example: "secrets,configmaps",
 			Help: "Resources that the API server encrypts"},
-		{Name: "migrate-from", Value: &o.MigrateFrom, Example: "/etc/kubernetes/enc/enc.yaml",
+		{Name: "migrate-from", Value: &o.MigrateFrom, savedAs: migrateFromFile, Example: "/etc/kubernetes/enc/enc.yaml",
 			Help: "Path of the existing EncryptionConfiguration, whose providers (including this one) are kept for decryption"},
 		{Name: "report-socket", Value: &o.ReportSocket, field: "server.reportSocketPath", Example: "true",
-			Help: "Also serve the node report, on a socket in " + reportDir},
+			Help: "Serve the node report for the manager, on a socket in " + reportDir},
 		{Name: "metrics-address", Value: &o.MetricsAddress, field: "server.metricsAddress", Example: "127.0.0.1:9081",
 			Help: "host:port of /metrics; empty disables it"},
 		{Name: "health-address", Value: &o.HealthAddress, field: "server.healthAddress", Example: "127.0.0.1:9082",
@@ -237,10 +274,14 @@ func (o *Options) Flags() []Flag {
 
 		{Name: "image", Value: &o.Image, requiredIf: withPod, Example: "registry.example.net/bao-kms-provider:v1.0.0",
 			Help: "Image whose entry point is bao-kms-provider, with a tag or digest"},
-		{Name: "user-id", Value: &o.UserID, onlyIf: withStaticPod, Example: "10001",
+		{Name: "user-id", Value: &o.UserID, immutable: true, onlyIf: withStaticPod, Example: "10001",
 			Help: "User ID of the static pod, which owns the state directory"},
-		{Name: "group-id", Value: &o.GroupID, onlyIf: withStaticPod, Example: "10001",
+		{Name: "group-id", Value: &o.GroupID, immutable: true, onlyIf: withStaticPod, Example: "10001",
 			Help: "Group ID of the static pod"},
+		{Name: "talos-config", Value: &o.TalosConfig, requiredIf: withTalos, savedAs: talosConfigFile, Example: "controlplane.yaml",
+			Help: "Machine configuration whose API server settings the patches preserve"},
+		{Name: "new-cluster", Value: &o.NewCluster, onlyIf: withTalos, Example: "true",
+			Help: "Confirm that the Talos cluster has no data yet, so that its own encryption key can be removed"},
 	}
 	for i := range flags {
 		if flags[i].onlyIf == optional && flags[i].requiredIf != always {
@@ -266,7 +307,16 @@ func (o *Options) roleField() string {
 }
 
 // withDerivedDefaults returns a copy of o with the defaults that depend on other fields.
+// The identity defaults must never change, because users rely on them to recover a lost config.yaml.
 func (o Options) withDerivedDefaults() Options {
+	o.ClusterID = cmp.Or(o.ClusterID, o.Name)
+	o.ProviderName = cmp.Or(o.ProviderName, o.instanceName())
+	o.TransitKey = cmp.Or(o.TransitKey, o.instanceName())
+	o.TransitMountID = cmp.Or(o.TransitMountID, o.TransitMount)
+	o.KeyLineage = cmp.Or(o.KeyLineage, o.TransitKey)
+	if len(o.Nodes) == 0 {
+		o.Nodes = []string{anyNode}
+	}
 	o.TLSServerName = cmp.Or(o.TLSServerName, parseHost(o.addresses()[0]))
 	// A JWT mount holds the issuer's keys, which a key migration may have to replace.
 	o.AuthMount = cmp.Or(o.AuthMount, "auth/"+o.AuthMethod+"-kms"+o.instance.Suffix())
@@ -288,7 +338,25 @@ func (o Options) withDerivedDefaults() Options {
 func (o *Options) addresses() config.StringList { return strings.Split(o.Address, ",") }
 
 func (o *Options) scriptOptions() ScriptOptions {
-	return ScriptOptions{Backend: o.Backend, CommonName: o.CertCommonName, BoundCIDRs: o.BoundCIDRs}
+	script := ScriptOptions{Backend: o.Backend, CommonNames: o.Nodes, Nodes: o.Nodes, BoundCIDRs: o.BoundCIDRs}
+	if !o.issuesCertificates() {
+		script.CommonNames = strings.Split(o.CertCommonName, ",")
+	}
+	return script
+}
+
+// instanceName returns the default name of the provider, its key and the output directory. A plain
+// number would conflict with the names that migrateResourceGroups gives to additional groups.
+func (o *Options) instanceName() string {
+	if o.isKeyMigration() {
+		return o.Name + "-key" + strconv.Itoa(int(o.instance))
+	}
+	return o.Name
+}
+
+// issuesCertificates reports whether init acts as the nodes' CA.
+func (o *Options) issuesCertificates() bool {
+	return o.AuthMethod == config.MethodCert && o.CertCommonName == ""
 }
 
 // parseHost returns the host of a URL, or "" if it has none. Package config reports invalid URLs.

@@ -10,7 +10,7 @@ import (
 // FlagError is a usage error that lists all invalid flags in the order of Options.Flags. No files
 // have been written when it is returned.
 type FlagError struct {
-	// Problems use the flag name, including dashes, as their Field. They never contain flag values.
+	// Problems have NAME or a flag with its dashes as their Field. They never contain flag values.
 	Problems []config.Problem
 }
 
@@ -33,6 +33,10 @@ type flagProblems map[string]config.Problem
 
 func newFlagProblem(flag, text, fix string) config.Problem {
 	return config.Problem{Field: "--" + flag, Text: text, Fix: fix}
+}
+
+func newFlagError(flag, text, fix string) error {
+	return &FlagError{[]config.Problem{newFlagProblem(flag, text, fix)}}
 }
 
 func (p flagProblems) add(flag, text, fix string) {

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"reflect"
 	"regexp"
 	"slices"
 	"strconv"
@@ -13,32 +12,60 @@ import (
 	"github.com/baokms/baokms/internal/provider/config"
 )
 
-// validateOptions validates the defaulted options o and the configuration rendered from them. It
-// returns the parsed configuration and the EncryptionConfiguration resource groups. original holds
+// validate validates the options and configText, and sets the remaining fields of c. original holds
 // the options before defaulting, so that a missing flag is reported once and not again for each
 // default derived from it.
-func validateOptions(original, o *Options, rendered []byte) (*config.Config, []resourceGroup, error) {
-	flags := original.Flags()
+func (c *cluster) validate(original *Options) (err error) {
+	o, flags := &c.Options, original.Flags()
 	p := flagProblems{}
 	p.checkRequired(original, flags)
 	p.checkChoices(flags)
 	p.checkApplicable(original)
-	c, err := config.Parse(rendered)
+	c.config, err = config.Parse(c.configText)
 	if err := p.addConfigProblems(err, o.Flags()); err != nil {
-		return nil, nil, err
+		return err
 	}
-	if c != nil {
-		if err := p.checkOpenBaoScript(c, o); err != nil {
-			return nil, nil, err
+	if c.config != nil {
+		if err := p.checkOpenBaoScript(c.config, o); err != nil {
+			return err
 		}
 	}
+	p.checkNodes(o)
 	p.checkNodeSettings(o)
-	groups := p.buildResourceGroups(o)
-	p.dropDerived(original, flags)
-	if err := p.err(flags); err != nil {
-		return nil, nil, err
+	c.serverCA = p.readServerCA(o.CA)
+	c.groups = p.buildResourceGroups(o)
+	if o.For == Talos {
+		c.talos = p.checkTalos(o)
 	}
-	return c, groups, nil
+	p.dropDerived(flags)
+	return p.err(flags)
+}
+
+// nameSyntax matches DNS subdomains, which are valid as object, file, key and role names.
+var nameSyntax = regexp.MustCompile(`^[a-z0-9]([a-z0-9-]*[a-z0-9])?(\.[a-z0-9]([a-z0-9-]*[a-z0-9])?)*$`)
+
+// maxNameLength leaves room for the suffix of a key migration in a 63-character label.
+const maxNameLength = 56
+
+func (o *Options) validateName() error {
+	if nameSyntax.MatchString(o.Name) && len(o.Name) <= maxNameLength {
+		return nil
+	}
+	return &FlagError{[]config.Problem{{
+		Field: "NAME", Text: "is not a valid cluster name",
+		Fix: fmt.Sprintf("use up to %d lowercase letters, digits, inner hyphens and dots, for example workload-a", maxNameLength),
+	}}}
+}
+
+func (p flagProblems) checkNodes(o *Options) {
+	for _, node := range o.Nodes {
+		if !nameSyntax.MatchString(node) {
+			p.add("nodes", "contains an invalid node name", "use the names that 'kubectl get nodes' shows")
+		}
+	}
+	if o.CertDays < 1 || o.CertDays > maxCertDays {
+		p.add("cert-days", fmt.Sprintf("must be between 1 and %d", maxCertDays), "use a lifetime in that range")
+	}
 }
 
 // checkRequired reports required flags that are empty.
@@ -61,7 +88,7 @@ func (p flagProblems) checkApplicable(original *Options) {
 		if _, invalid := p[flag]; invalid || flag == "" || f.onlyIf.isMet(original) {
 			continue
 		}
-		if v := reflect.ValueOf(f.Value).Elem(); !v.IsZero() && !v.Equal(reflect.ValueOf(defaults[i].Value).Elem()) {
+		if v := f.value(); !v.IsZero() && !v.Equal(defaults[i].value()) {
 			p.add(f.Name, "requires --"+flag+" "+value, "remove it, or change --"+flag)
 		}
 	}
@@ -75,8 +102,8 @@ func (p flagProblems) checkChoices(flags []Flag) {
 	}
 }
 
-// addConfigProblems attributes configuration problems to the corresponding flags. A returned error
-// indicates a bug in this package.
+// addConfigProblems attributes configuration problems to the corresponding flags. It returns an error
+// if a field has no flag.
 func (p flagProblems) addConfigProblems(err error, flags []Flag) error {
 	var e *config.Error
 	if err == nil {
@@ -88,7 +115,7 @@ func (p flagProblems) addConfigProblems(err error, flags []Flag) error {
 	for _, problem := range e.Problems {
 		i := slices.IndexFunc(flags, func(f Flag) bool { return f.field != "" && f.field == problem.Field })
 		if i < 0 {
-			return fmt.Errorf("internal error: init generated an invalid configuration: %s", problem)
+			return e
 		}
 		p.add(flags[i].Name, problem.Text, problem.Fix)
 	}
@@ -96,10 +123,11 @@ func (p flagProblems) addConfigProblems(err error, flags []Flag) error {
 }
 
 // dropDerived removes problems with defaults that were derived from an invalid or missing flag.
-func (p flagProblems) dropDerived(original *Options, flags []Flag) {
+func (p flagProblems) dropDerived(flags []Flag) {
 	derivedFrom := map[string]string{
 		"tls-server-name": "address", "auth-role": "provider-name",
 		"auth-mount": "auth-method", "socket-group": "group-id",
+		"transit-mount-id": "transit-mount", "key-lineage-id": "transit-key", "cert-common-name": "nodes",
 	}
 	for _, f := range flags {
 		v, isString := f.Value.(*string)
@@ -158,6 +186,13 @@ func (p flagProblems) checkNodeSettings(o *Options) {
 				"use another directory, such as "+o.instance.ConfigDir())
 		}
 	}
+	targets := map[string]bool{o.CACertFile: true}
+	for _, c := range o.credentials() {
+		if targets[c.path] {
+			p.add(c.flag, "is the path of another file in the bundle", "use a different file")
+		}
+		targets[c.path] = true
+	}
 	p.checkSocketGroup(o)
 	if !o.isStaticPod() {
 		return
@@ -194,21 +229,29 @@ func (p flagProblems) checkSocketGroup(o *Options) {
 	}
 }
 
+// credential is a file that the provider logs in with.
+type credential struct {
+	flag string
+	name string // in the bundle
+	path string // on the node
+}
+
+func (o *Options) credentials() []credential {
+	byMethod := map[string][]credential{
+		config.MethodJWT:     {{"jwt-file", jwtFile, o.JWTFile}},
+		config.MethodCert:    {{"cert-file", certFile, o.CertFile}, {"cert-key-file", keyFile, o.CertKeyFile}},
+		config.MethodAppRole: {{"secret-id-file", secretIDFile, o.SecretIDFile}},
+	}
+	return slices.DeleteFunc(byMethod[o.AuthMethod], func(c credential) bool { return c.path == "" })
+}
+
 // credentialPaths returns the paths of the CA and credential files on the node, by flag name.
 func (o *Options) credentialPaths() map[string]string {
-	files := map[string]string{"ca-cert-file": o.CACertFile}
-	switch o.AuthMethod {
-	case config.MethodJWT:
-		files["jwt-file"] = o.JWTFile
-	case config.MethodCert:
-		files["cert-file"] = o.CertFile
-		if o.CertKeyFile != "" {
-			files["cert-key-file"] = o.CertKeyFile
-		}
-	case config.MethodAppRole:
-		files["secret-id-file"] = o.SecretIDFile
+	paths := map[string]string{"ca-cert-file": o.CACertFile}
+	for _, c := range o.credentials() {
+		paths[c.flag] = c.path
 	}
-	return files
+	return paths
 }
 
 // checkID rejects a user or group ID that is root or out of range.
@@ -245,10 +288,6 @@ func (p flagProblems) buildResourceGroups(o *Options) []resourceGroup {
 	}
 	if o.MigrateFrom != "" {
 		return p.migrateResourceGroups(o)
-	}
-	if o.For == Talos {
-		p.add("migrate-from", "is required because Talos already encrypts Secrets with its own key",
-			"specify a copy of "+talosEncryptionPath+" from a control-plane node")
 	}
 	p.checkResources(o.Resources)
 	return []resourceGroup{{

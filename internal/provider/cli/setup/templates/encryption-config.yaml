@@ -1,12 +1,18 @@
+{{- /* Installers identify a stage by checksum, so a released version of this output must not change. */ -}}
 # The resources that the API server encrypts, and their providers. The first provider
 # in a list encrypts new data, and each provider decrypts its own data.
+# Provider fingerprint: {{.Fingerprint}}
 {{- if eq .For "talos"}}
 # Apply this machine configuration patch to every control-plane node.
 {{- else}}
 # Install this file on every control-plane node as
 #   /etc/kubernetes/openbao-kms/encryption-config.yaml
 {{- end}}
-{{- if not .MigrateFrom}}
+{{- if .NewCluster}}
+#
+# WARNING: this patch deletes the Talos encryption key. Use it only for a new cluster and for the
+# nodes that join it.
+{{- else if not .MigrateFrom}}
 #
 # WARNING: if kube-apiserver already has --encryption-provider-config, it cannot become ready with
 # this file. Run init again and pass the existing file to --migrate-from.
@@ -19,6 +25,7 @@
 {{- else if eq .Step "final"}}
 # STEP 3 OF 3: the API server reads only data encrypted by this provider. Install this file only
 # after every API server has loaded encryption-config.yaml and all objects have then been rewritten.
+# A new cluster starts with this file.
 {{- else}}
 # STEP 2 OF 3: the API server encrypts with this provider and can still read older data. Every API
 # server must load encryption-config-prepare.yaml before any of them gets this file.

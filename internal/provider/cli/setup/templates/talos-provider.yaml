@@ -4,4 +4,4 @@ apiVersion: v1alpha1
 kind: KubeStaticPodConfig
 name: {{.Instance.Name}}
 pod:
-  {{.Pod}}
+  {{indent 2 .Pod}}
