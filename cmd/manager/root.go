@@ -30,6 +30,7 @@ failure.`,
 	root.AddCommand(a.runCommand(), a.reporterCommand(), a.planCommand(), a.openbaoCommand(), a.evidenceCommand(),
 		a.rewriteCommand(), cli.NewVersionCommand(program, view.APIVersion))
 	root.AddCommand(cli.NewGenerateManCommand(manSections))
+	root.AddCommand(a.installCommand())
 	cli.Configure(root, a.stdout, a.stderr)
 	return root
 }

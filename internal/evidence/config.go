@@ -118,3 +118,13 @@ func (c *EncryptionConfig) omitsGroup(path string) bool {
 	return isKnown && !isCoreResource && c.findRule(path) == encryptionRule{} &&
 		slices.ContainsFunc(c.rules, func(r encryptionRule) bool { return r.covered && r.pattern == unqualified })
 }
+
+// Covers reports whether the configuration encrypts an API resource. The core group is "".
+func (c *EncryptionConfig) Covers(group, resource string) bool {
+	for _, rule := range c.rules {
+		if rule.matches(schema.GroupResource{Group: group, Resource: resource}) {
+			return rule.covered
+		}
+	}
+	return false
+}

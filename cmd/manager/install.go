@@ -1,0 +1,161 @@
+package main
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/go-logr/logr"
+	"github.com/spf13/cobra"
+	"k8s.io/klog/v2"
+
+	"github.com/baokms/baokms/internal/bundle"
+	"github.com/baokms/baokms/internal/cli"
+	"github.com/baokms/baokms/internal/install"
+	"github.com/baokms/baokms/internal/rewrite"
+	"github.com/baokms/baokms/internal/text"
+)
+
+func (a *app) installCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "install [BUNDLE]",
+		Short: "Enable encryption on this kubeadm control-plane node",
+		Long: `install sets up the provider and configures the API server on this node. Run it
+as root, on one control-plane node at a time. BUNDLE is the node's archive from
+'bao-kms-provider init', or - for standard input. Later runs can omit it.
+
+Each run advances the node by one stage, if all other API servers have reached
+its current stage. A single control-plane node needs only one run.
+
+  1. Start the provider and restart the API server, which can then decrypt.
+  2. Save the settings in kubeadm's configuration and encrypt new data.
+  3. Rewrite existing data, reject plaintext, and clean up and verify etcd.
+
+Before 'kubeadm init' or 'kubeadm join', install prepares the node to encrypt
+from its first start. On an installed node, it applies the changes in a new
+bundle and verifies etcd. You can interrupt it and run it again at any time.
+
+The exit code is 4 if a safety check failed or another node must go first.`,
+		Example: `  bao-kms-manager install cp-1.tar --dry-run
+  bao-kms-manager install cp-1.tar
+
+  # Continue with the next stage, without prompts
+  bao-kms-manager install --yes
+
+  # Go back by one stage, or by all stages on a single node
+  bao-kms-manager install --rollback`,
+		Args: cobra.MaximumNArgs(1),
+	}
+	var options install.Options
+	flags := cmd.Flags()
+	flags.BoolVar(&options.DryRun, "dry-run", false, "list the steps without performing them")
+	flags.BoolVar(&options.Rollback, "rollback", false, "go through the stages in reverse and stop the provider")
+	flags.BoolVar(&options.IgnoreOwner, "ignore-owner", false, "continue even if Kubespray or Cluster API manages kubeadm's configuration")
+	flags.StringVar(&options.Kubeconfig, "kubeconfig", "/etc/kubernetes/admin.conf", "`file` with administrator credentials")
+	flags.StringVar(&options.NodeName, "node-name", "", "`name` of this node in the bundle, if it is neither the Node name nor the hostname")
+	flags.DurationVar(&options.Timeout, "timeout", 5*time.Minute, "maximum duration of each wait for the provider, the API server or etcd")
+	yes := flags.BoolP("yes", "y", false, "do not ask before defragmenting etcd or rolling back")
+	output := cli.AddOutputFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
+		if options.Timeout <= 0 {
+			return cli.UsageError("--timeout must be positive")
+		}
+		if len(args) > 0 {
+			if options.Bundle, err = readBundle(args[0]); err != nil {
+				return cli.Exit(cli.ExitCheckFailed, err)
+			}
+		}
+		ctx := klog.NewContext(cmd.Context(), logr.Discard())
+		options.Confirm = func(question string) bool { return *yes || a.askConfirmation(ctx, question) }
+		return a.runInstall(ctx, options, *output)
+	}
+	return cmd
+}
+
+func readBundle(path string) (*bundle.Bundle, error) {
+	if path == "-" {
+		return bundle.Read(os.Stdin)
+	}
+	return bundle.ReadFile(path)
+}
+
+func (a *app) runInstall(ctx context.Context, options install.Options, output string) error {
+	line := cli.NewProgress(a.stderr, a.getenv)
+	options.Log = func(message string) {
+		line.Clear()
+		fmt.Fprintln(a.stderr, text.Escape(message))
+	}
+	var state rewrite.State
+	options.OnRewriteProgress = func(p rewrite.Progress, problem error) {
+		if problem != nil {
+			options.Log(fmt.Sprintf("%s: %s %v", labelProblem(problem), p.Resource, problem))
+		}
+		if p.State == rewrite.WaitingForCompaction && state != p.State {
+			options.Log("Wait for etcd's compaction to free space (up to 10 minutes)")
+		}
+		state = p.State
+		line.Show("%s: %d of %d", p.Resource, p.Done, p.Total)
+	}
+	result, err := install.Run(ctx, options)
+	line.Clear()
+	switch {
+	case install.IsRefusal(err):
+		return cli.Exit(cli.ExitCheckFailed, err)
+	case err != nil:
+		return runtimeError(err)
+	case output == cli.JSON:
+		err = cli.WriteJSON(a.stdout, result)
+	default:
+		_, err = fmt.Fprintln(a.stdout, formatInstallResult(result, options))
+	}
+	if err == nil && len(result.WaitingFor) > 0 {
+		return cli.SilentExit(cli.ExitCheckFailed)
+	}
+	return err
+}
+
+func formatInstallResult(result install.Result, options install.Options) string {
+	if options.DryRun && result.Changed && len(result.WaitingFor) == 0 {
+		return fmt.Sprintf("Nothing was changed. Without --dry-run, %s would be in stage %d.", result.Node, result.Stage)
+	}
+	lines := []string{result.Stage.Description()}
+	if result.FirstBoot {
+		lines = []string{"The node is prepared for encryption. It has no API server yet."}
+	}
+	if result.Verdict != "" {
+		lines = append(lines, fmt.Sprintf("Encryption verdict: %s (ignoring fragments)", result.Verdict))
+	}
+	switch {
+	case result.Complete && options.Rollback:
+		lines = append(lines, "The rollback is complete on "+result.Node+".")
+	case result.Complete && !result.FirstBoot:
+		lines = append(lines, "The installation is complete on "+result.Node+".")
+	}
+	if result.Next != "" {
+		lines = append(lines, "Next: "+text.Escape(result.Next))
+	}
+	return strings.Join(lines, "\n")
+}
+
+// askConfirmation returns false without a prompt if standard input is not a terminal.
+func (a *app) askConfirmation(ctx context.Context, question string) bool {
+	if _, isTerminal := cli.TerminalColumns(os.Stdin); !isTerminal {
+		return false
+	}
+	fmt.Fprintf(a.stderr, "%s [y/N] ", question)
+	answers := make(chan string, 1)
+	// The read cannot be canceled, so after an interrupt this goroutine ends with the process.
+	go func() {
+		answer, _ := bufio.NewReader(os.Stdin).ReadString('\n')
+		answers <- strings.ToLower(strings.TrimSpace(answer))
+	}()
+	select {
+	case answer := <-answers:
+		return answer == "y" || answer == "yes"
+	case <-ctx.Done():
+		return false
+	}
+}

@@ -1,0 +1,94 @@
+package install
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/baokms/baokms/internal/bundle"
+)
+
+const (
+	providerProgram = "bao-kms-provider"
+	providerUser    = "openbao-kms"
+)
+
+// runCommand returns an error that includes the command's output if it fails.
+func runCommand(ctx context.Context, name string, args ...string) error {
+	if output, err := exec.CommandContext(ctx, name, args...).CombinedOutput(); err != nil {
+		return fmt.Errorf("%s: %w\n%s", name, err, bytes.TrimSpace(output))
+	}
+	return nil
+}
+
+// findProvider also looks next to this executable, because sudo may omit /usr/local/bin from PATH.
+func findProvider() (string, error) {
+	self, _ := os.Executable()
+	for _, name := range []string{providerProgram, filepath.Join(filepath.Dir(self), providerProgram)} {
+		if path, err := exec.LookPath(name); err == nil {
+			return path, nil
+		}
+	}
+	return "", refuse("%s is not installed on this node; install its package or archive", providerProgram)
+}
+
+// runChecks runs a diagnostic command as the provider's user and returns its failed checks, except
+// those whose IDs are ignored.
+func (i *installer) runChecks(ctx context.Context, ignored []string, args ...string) error {
+	cmd := exec.CommandContext(ctx, "runuser", slices.Concat([]string{"-u", providerUser, "--", i.providerPath}, args, []string{"--output=json"})...)
+	// The provider's variables would override the configuration that the service uses.
+	cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "BAO_KMS_") })
+	var stderr bytes.Buffer
+	cmd.Stderr = &stderr
+	output, err := cmd.Output()
+	if err == nil {
+		return nil
+	}
+	var report struct {
+		Checks []struct{ ID, Result, Message, NextStep string }
+	}
+	if json.Unmarshal(output, &report) != nil || len(report.Checks) == 0 {
+		return fmt.Errorf("running %s as %s: %w\n%s", i.providerPath, providerUser, err, bytes.TrimSpace(stderr.Bytes()))
+	}
+	var failures []string
+	for _, check := range report.Checks {
+		if check.Result == "fail" && !slices.Contains(ignored, check.ID) {
+			failures = append(failures, fmt.Sprintf("  %s: %s\n    %s", check.ID, check.Message, check.NextStep))
+		}
+	}
+	if len(failures) > 0 {
+		return refuse("%s %s reports:\n%s", providerProgram, args[0], strings.Join(failures, "\n"))
+	}
+	return nil
+}
+
+// runDoctor checks that a provider could start with the installed files. It ignores the running
+// provider, which those files may be meant to repair.
+func (i *installer) runDoctor(ctx context.Context) error {
+	ignored := []string{"socket.kms", "status.consistency", "apiserver.usage"}
+	return i.runChecks(ctx, ignored, "doctor", "--config", i.spec.File(bundle.ConfigFile).Target)
+}
+
+// probeProvider encrypts and decrypts through the running provider and OpenBao.
+func (i *installer) probeProvider(ctx context.Context) error {
+	return i.runChecks(ctx, nil, "probe", "--socket", i.spec.socketPath)
+}
+
+// checkProvider verifies that the API server can rely on the provider. If doctor finds no cause for
+// a failure, the provider is starting or recovering, and checkProvider waits for it.
+func (i *installer) checkProvider(ctx context.Context) error {
+	if i.DryRun && i.result.Changed || i.probeProvider(ctx) == nil {
+		return nil
+	}
+	if err := i.runDoctor(ctx); err != nil {
+		return fmt.Errorf("the provider is not working: %w", err)
+	}
+	i.Log("Wait for the provider to become ready")
+	return i.waitFor(ctx, func() error { return i.probeProvider(ctx) })
+}

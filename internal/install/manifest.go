@@ -1,0 +1,132 @@
+package install
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	"sigs.k8s.io/yaml"
+
+	"github.com/baokms/baokms/internal/bundle"
+)
+
+const (
+	apiServerName = "kube-apiserver"
+	manifestPath  = "/etc/kubernetes/manifests/kube-apiserver.yaml"
+	configFlag    = "encryption-provider-config"
+)
+
+var errNoContainer = errors.New("the pod has no kube-apiserver container")
+
+// manifest is kube-apiserver's static pod manifest.
+type manifest struct {
+	content   []byte
+	container corev1.Container
+	volumes   []corev1.Volume
+}
+
+func readManifest(path string) (*manifest, error) {
+	content, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	m, err := parseManifest(content)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	return m, nil
+}
+
+func parseManifest(content []byte) (*manifest, error) {
+	var pod corev1.Pod
+	if err := yaml.Unmarshal(content, &pod); err != nil {
+		return nil, err
+	}
+	for _, container := range pod.Spec.Containers {
+		if container.Name != apiServerName {
+			continue
+		}
+		// A flag's value in a separate argument would be overlooked.
+		for index, arg := range slices.Concat(container.Command, container.Args) {
+			if index > 0 && !strings.HasPrefix(arg, "-") {
+				return nil, refuse("the argument %q is not a flag; write each flag as --name=value", arg)
+			}
+		}
+		return &manifest{content: content, container: container, volumes: pod.Spec.Volumes}, nil
+	}
+	return nil, errNoContainer
+}
+
+// flagValues returns the value of each occurrence of a flag.
+func (m *manifest) flagValues(name string) (values []string) {
+	for _, arg := range slices.Concat(m.container.Command, m.container.Args) {
+		if value, ok := strings.CutPrefix(arg, "--"+name+"="); ok {
+			values = append(values, value)
+		} else if arg == "--"+name {
+			values = append(values, "true")
+		}
+	}
+	return values
+}
+
+// flag returns the last value of a flag, or "" if it is not set.
+func (m *manifest) flag(name string) string {
+	if values := m.flagValues(name); len(values) > 0 {
+		return values[len(values)-1]
+	}
+	return ""
+}
+
+// hostPath returns the location on the node of the file that a flag refers to, or "" if the flag is
+// not set.
+func (m *manifest) hostPath(flag string) string {
+	path := m.flag(flag)
+	resolved, longest := path, 0
+	for _, mount := range m.container.VolumeMounts {
+		relative, err := filepath.Rel(mount.MountPath, path)
+		if err != nil || !filepath.IsLocal(relative) || len(mount.MountPath) < longest {
+			continue
+		}
+		for _, v := range m.volumes {
+			if v.Name == mount.Name && v.HostPath != nil {
+				resolved, longest = filepath.Join(v.HostPath.Path, mount.SubPath, relative), len(mount.MountPath)
+			}
+		}
+	}
+	return resolved
+}
+
+func (m *manifest) port() string { return cmp.Or(m.flag("secure-port"), "6443") }
+
+func (m *manifest) advertiseAddress() string {
+	return net.JoinHostPort(m.flag("advertise-address"), m.port())
+}
+
+// localAddress returns a host:port that cannot lead to another node, as an advertised virtual IP can.
+func (m *manifest) localAddress() string {
+	host := "127.0.0.1"
+	if ip := net.ParseIP(m.flag("bind-address")); ip != nil && !ip.IsUnspecified() {
+		host = ip.String()
+	}
+	return net.JoinHostPort(host, m.port())
+}
+
+// readConfigChecksum returns the checksum of the EncryptionConfiguration that the manifest refers
+// to, or "" if there is none.
+func (m *manifest) readConfigChecksum() (string, error) {
+	path := m.hostPath(configFlag)
+	if path == "" {
+		return "", nil
+	}
+	content, err := os.ReadFile(path)
+	if err != nil {
+		return "", fmt.Errorf("reading the API server's EncryptionConfiguration: %w", err)
+	}
+	return bundle.Checksum(content), nil
+}

@@ -1,0 +1,203 @@
+package install
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"slices"
+	"time"
+
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+
+	"github.com/baokms/baokms/internal/bundle"
+)
+
+// isOutdated reports whether a file must be written. A file that the bundle has not changed keeps
+// its local edits, such as a renewed credential.
+func isOutdated(f bundle.File, saved *bundle.Bundle) bool {
+	if saved == nil || !exists(f.Target) {
+		return !isInstalled(f)
+	}
+	previous := saved.File(f.Name)
+	return previous == nil || previous.Target != f.Target || !bytes.Equal(previous.Content, f.Content)
+}
+
+func (i *installer) findOutdatedFiles(role bundle.Role) []bundle.File {
+	return slices.DeleteFunc(i.spec.FilesWithRole(role), func(f bundle.File) bool { return !isOutdated(f, i.saved) })
+}
+
+func (i *installer) installFile(f bundle.File, write func(bundle.File) error) error {
+	if isInstalled(f) {
+		return nil
+	}
+	return i.applyChange("Write "+f.Target, func() error { return write(f) })
+}
+
+// installProvider installs or updates the provider. It saves the bundle last, so that the next run
+// repeats an interrupted update.
+func (i *installer) installProvider(ctx context.Context) error {
+	targets := []string{i.spec.serviceFile().Target}
+	for _, f := range i.spec.FilesWithRole(bundle.RoleProvider) {
+		targets = append(targets, f.Target)
+	}
+	// An interrupted update may have left files that were never checked.
+	if err := i.restoreProvider(ctx, targets); err != nil {
+		return err
+	}
+	archive, err := i.spec.Marshal()
+	if err != nil {
+		return err
+	}
+	record := bundle.File{Target: savedBundlePath, Mode: 0o600, Content: archive}
+	system, files := i.findOutdatedFiles(bundle.RoleSystem), i.findOutdatedFiles(bundle.RoleProvider)
+	isCurrent := isInstalled(record) && len(system)+len(files) == 0 && exists(i.spec.serviceFile().Target)
+	if isCurrent && (!i.canStartProvider() || i.isProviderListening(ctx)) {
+		return nil
+	}
+	if err := checkRestartSpace(); err != nil {
+		return err
+	}
+	if err := i.createUserAndDirectories(ctx, system); err != nil {
+		return err
+	}
+	if err := i.configureAndStartProvider(ctx, files); err != nil {
+		return errors.Join(err, i.restoreProvider(ctx, targets))
+	}
+	return i.applyChange("Save the bundle in "+stateDir, func() error {
+		return errors.Join(discardBackups(targets...), writeFile(record))
+	})
+}
+
+// restoreProvider restores the replaced files. systemd or the kubelet restarts a failed provider.
+func (i *installer) restoreProvider(ctx context.Context, targets []string) error {
+	hasNewUnit := i.spec.Platform == bundle.Systemd && exists(backupPath(i.spec.serviceFile().Target))
+	if i.DryRun {
+		return nil
+	}
+	if err := restoreBackups(targets...); err != nil || !hasNewUnit {
+		return err
+	}
+	return runCommand(context.WithoutCancel(ctx), "systemctl", "daemon-reload")
+}
+
+func (i *installer) createUserAndDirectories(ctx context.Context, files []bundle.File) error {
+	for _, f := range files {
+		if err := i.installFile(f, writeFile); err != nil {
+			return err
+		}
+	}
+	return i.applyChange("Create the provider's user and directories", func() error {
+		if err := runCommand(ctx, "systemd-sysusers", i.spec.File(bundle.SysusersFile).Target); err != nil {
+			return err
+		}
+		return runCommand(ctx, "systemd-tmpfiles", "--create", i.spec.File(bundle.TmpfilesFile).Target)
+	})
+}
+
+func (i *installer) configureAndStartProvider(ctx context.Context, files []bundle.File) error {
+	for _, path := range i.spec.ExternalFiles {
+		if !exists(path) {
+			return refuse("the credential %s is missing, and the bundle does not include it; "+
+				"install it with mode 0640 and group %s, and run the command again", path, providerUser)
+		}
+	}
+	for _, f := range files {
+		if err := i.installFile(f, writeWithBackup); err != nil {
+			return err
+		}
+	}
+	if err := i.applyChange("Check the configuration and OpenBao", func() error { return i.runDoctor(ctx) }); err != nil {
+		return err
+	}
+	needsRestart := len(files) > 0 || isOutdated(i.spec.serviceFile(), i.saved)
+	if !i.isProviderListening(ctx) {
+		return i.applyChange("Start "+i.spec.Service, func() error { return i.startProvider(ctx, false) })
+	}
+	if needsRestart {
+		return i.applyChange("Restart "+i.spec.Service, func() error { return i.startProvider(ctx, true) })
+	}
+	return nil
+}
+
+// canStartProvider is false for a static pod until kubeadm starts the kubelet.
+func (i *installer) canStartProvider() bool {
+	return i.spec.Platform == bundle.Systemd || i.manifest != nil
+}
+
+func (i *installer) startProvider(ctx context.Context, restart bool) error {
+	oldSocket := i.readSocketTime()
+	if err := i.writeServiceFile(restart); err != nil || !i.canStartProvider() {
+		return err
+	}
+	hint := "check that the image is available on this node, and read the pod's log with crictl"
+	if i.spec.Platform == bundle.Systemd {
+		hint = "see 'journalctl -u " + i.spec.Service + "'"
+		for _, args := range [][]string{{"daemon-reload"}, {"enable", i.spec.Service}, {"restart", i.spec.Service}} {
+			if err := runCommand(ctx, "systemctl", args...); err != nil {
+				return err
+			}
+		}
+	}
+	err := i.waitFor(ctx, func() error {
+		if !i.isProviderListening(ctx) || restart && i.readSocketTime().Equal(oldSocket) {
+			return errors.New("no new process is listening on " + i.spec.socketPath)
+		}
+		return i.probeProvider(ctx)
+	})
+	if err != nil {
+		return fmt.Errorf("the provider did not become ready; %s: %w", hint, errors.Join(err, i.runDoctor(ctx)))
+	}
+	return nil
+}
+
+func (i *installer) writeServiceFile(restart bool) (err error) {
+	file := i.spec.serviceFile()
+	if !isOutdated(file, i.saved) {
+		if file.Content, err = os.ReadFile(file.Target); err != nil {
+			return err
+		}
+	}
+	// Removing the manifest would also restart the pod, but an interruption would leave it stopped.
+	if restart && i.spec.Platform == bundle.StaticPod {
+		file.Content, err = editYAML(file.Content, func(pod object) error {
+			return unstructured.SetNestedField(pod, time.Now().Format(time.RFC3339Nano), "metadata", "annotations", "kms.baokms.io/restarted-at")
+		})
+	}
+	if err != nil || isInstalled(file) {
+		return err
+	}
+	return writeWithBackup(file)
+}
+
+// readSocketTime returns when the provider created its socket, or the zero time.
+func (i *installer) readSocketTime() time.Time {
+	if info, err := os.Stat(i.spec.socketPath); err == nil {
+		return info.ModTime()
+	}
+	return time.Time{}
+}
+
+func (i *installer) isProviderListening(ctx context.Context) bool {
+	conn, err := (&net.Dialer{Timeout: requestTimeout}).DialContext(ctx, "unix", i.spec.socketPath)
+	return err == nil && conn.Close() == nil
+}
+
+// removeProvider stops the provider. It keeps the configuration and state, which etcd backups need.
+func (i *installer) removeProvider(ctx context.Context) error {
+	target := i.spec.serviceFile().Target
+	if !exists(target) {
+		return nil
+	}
+	return i.applyChange("Stop "+i.spec.Service+" and remove "+target, func() error {
+		if i.spec.Platform == bundle.StaticPod {
+			return removeFile(target)
+		}
+		if err := runCommand(ctx, "systemctl", "disable", "--now", i.spec.Service); err != nil {
+			return err
+		}
+		return errors.Join(removeFile(target), runCommand(ctx, "systemctl", "daemon-reload"))
+	})
+}
