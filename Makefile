@@ -156,6 +156,11 @@ e2e-hack:
 e2e-fuzz:
 	hack/fuzz.sh 1000x
 
+.PHONY: test-three-nodes
+test-three-nodes: export KUBEBUILDER_ASSETS := $(CURDIR)/bin/servers
+test-three-nodes: require-root build servers tools ## Install, upgrade and roll back on three kubeadm nodes (requires root)
+	$(GO_TEST_UNCACHED) -timeout 2h -v -parallel 1 -run '^Test(QuickStart|FirstBoot|Ansible)AsRoot$$' ./test/e2e/node -args -three-nodes
+
 .PHONY: conformance
 conformance: build servers ## Run the upstream Kubernetes KMS v2 tests against the provider
 	@test/conformance/official/run.sh

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # Extracts test tools from Debian packages into bin/tools: Prometheus and promtool for the alert
-# tests, unless both are in PATH, the container runtime for test/e2e/node, and the databases for
-# test/e2e/kine. The script installs no packages, does not require root, and prints nothing if the
-# tools are present.
+# tests, unless both are in PATH, the container runtime and SSH for test/e2e/node, and the databases
+# for test/e2e/kine. Ansible comes from PyPI. The script installs no system packages, does not
+# require root, and prints nothing if the tools are present.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 dir=bin/tools
@@ -71,6 +71,18 @@ fi
 if [ ! -d "$dir/node" ]; then
 	extract_packages "$work/node" containerd runc containernetworking-plugins nftables libnftables1 libnftnl11 busybox-static
 	mv "$work/node" "$dir/node"
+fi
+if [ ! -d "$dir/ssh" ]; then
+	extract_packages "$work/ssh" openssh-{client,server,sftp-server} sudo libbsd0 libedit2 libnsl2 libwrap0
+	mv "$work/ssh" "$dir/ssh"
+fi
+if [ ! -d "$dir/ansible" ]; then
+	echo "tools: downloading ansible-core"
+	# The test machines have only Debian's Python.
+	python3 -m pip --python /usr/bin/python3 install --quiet --disable-pip-version-check --root-user-action=ignore \
+		--only-binary=:all: --target "$work/ansible" ansible-core==2.19.3 ||
+		fail "the download failed; install Debian's python3-pip and check the network connection"
+	mv "$work/ansible" "$dir/ansible"
 fi
 if [ ! -d "$dir/postgresql" ] || [ ! -d "$dir/mariadb" ] || [ ! -d "$dir/sqlite" ]; then
 	update_package_lists || true

@@ -39,7 +39,7 @@ func testHostedControlPlane(t *testing.T, n *Node) {
 		t.Fatal(err)
 	}
 	runScript(t, n, "hosted control plane", adminEnv+doctest.Code(t, guide, "init")+`
-		cp ca.pem hosted-a; cp /etc/kubernetes/pki/sa.pub hosted-a/issuer.pem; cd hosted-a
+		cp /etc/kubernetes/pki/sa.pub hosted-a/issuer.pem; cd hosted-a
 		kubectl create namespace hosted-a
 		`+doctest.Code(t, guide, "configure-openbao")+`
 		until kubectl --namespace hosted-a get serviceaccount default; do sleep 0.2; done

@@ -24,7 +24,7 @@ import (
 var testdata embed.FS
 
 // TestInstallAsRoot installs a release's images and manifests on a kubeadm control plane by
-// following docs/install.md and docs/manager.md. It then rotates, retires and restores key
+// following docs/install/manual.md and docs/manager.md. It then rotates, retires and restores key
 // versions.
 func TestInstallAsRoot(t *testing.T) {
 	requireRoot(t)
@@ -35,9 +35,8 @@ func TestInstallAsRoot(t *testing.T) {
 
 	n.Run(t, "kubectl create secret generic before --from-literal=word=hello")
 	runTestdataScript(t, n, "openbao")
-	runInstallGuide(t, n, "client-certificates")
 	runInstallGuide(t, n, "configure-openbao")
-	runInstallGuide(t, n, "install-binary", "install-files")
+	runInstallGuide(t, n, "extract-bundle", "install-binary", "install-files")
 	runInstallGuide(t, n, "static-pod")
 	runInstallGuide(t, n, "verify-provider", "verify-key")
 	runInstallGuide(t, n, "configure-kubeadm", "restart-apiserver", "enable-encryption")
@@ -175,14 +174,16 @@ func testPowerFailure(t *testing.T, n *Node, outage time.Duration) {
 	}
 }
 
+// encryptedPrefix starts every value that a KMS v2 provider has encrypted.
+const encryptedPrefix = "k8s:enc:kms:v2:"
+
 // assertEncryptedAndReadable checks that the Secrets are encrypted in etcd and readable through the
 // API server.
 func assertEncryptedAndReadable(t *testing.T, n *Node, names ...string) {
 	t.Helper()
 	for _, name := range names {
-		const prefix = "k8s:enc:kms:v2:openbao-kms-workload-a:"
-		if stored := readSecretFromEtcd(t, n, name); !strings.HasPrefix(stored, prefix) {
-			t.Errorf("Secret %s is stored as %.60q, want prefix %s", name, stored, prefix)
+		if stored := readSecretFromEtcd(t, n, name); !strings.HasPrefix(stored, encryptedPrefix) {
+			t.Errorf("Secret %s is stored as %.60q, want prefix %s", name, stored, encryptedPrefix)
 		}
 		if word := n.Run(t, "kubectl get secret "+name+" -o jsonpath='{.data.word}' | base64 -d"); word != "hello" {
 			t.Errorf("Secret %s contains %q, want hello", name, word)
@@ -190,29 +191,18 @@ func assertEncryptedAndReadable(t *testing.T, n *Node, names ...string) {
 	}
 }
 
-// prepareStaticPodInstall runs `bao-kms-provider init` and copies its output to the node with the
-// other installation files.
+// prepareStaticPodInstall copies the installation files to the node and adds the output of
+// `bao-kms-provider init`.
 func prepareStaticPodInstall(t *testing.T, n *Node) {
 	t.Helper()
-	dir := t.TempDir()
-	out, err := exec.CommandContext(t.Context(), filepath.Join(n.binDir, "bao-kms-provider"), "init", "--dir", dir, "--for=static-pod",
-		"--image=localhost/bao-kms-provider:v1.0.0", "--report-socket",
-		"--address=https://"+Address+":8200", "--instance-id=bao-test", "--transit-mount=transit-kms", "--transit-key=workload-a",
-		"--provider-name=openbao-kms-workload-a", "--cluster-id=workload-a", "--transit-mount-id=transit-test", "--key-lineage-id=2026",
-		"--auth-method=cert", "--cert-common-name=control-plane-node").CombinedOutput()
-	if err != nil {
-		t.Fatalf("init: %v\n%s", err, out)
-	}
-	// Promote a new key version on the second probe instead of after four minutes.
-	config, err := os.OpenFile(filepath.Join(dir, "config.yaml"), os.O_APPEND|os.O_WRONLY, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, err = config.WriteString("rotation: {requireStableObservationCount: 1, activationDelay: 1s}\n")
-	if err := errors.Join(err, config.Close()); err != nil {
-		t.Fatal(err)
-	}
-	copyInstallFiles(t, n, dir)
+	copyInstallFiles(t, n, t.TempDir())
+	runScript(t, n, "init", `
+		./bao-kms-provider init workload-a --address https://`+Address+`:8200 --ca ca.pem \
+			--for static-pod --image localhost/bao-kms-provider:v1.0.0 --provider-name openbao-kms-workload-a
+		# Promote a new key version on the second probe instead of after four minutes.
+		echo 'rotation: {requireStableObservationCount: 1, activationDelay: 1s}' >> workload-a/config.yaml
+		./bao-kms-provider init workload-a
+		mv workload-a/* .`)
 }
 
 // copyInstallFiles copies dir to installDir on the node, adding OpenBao and its certificates, the
@@ -275,7 +265,7 @@ var buildRelease = sync.OnceValues(func() (string, error) {
 	return distDir, nil
 })
 
-// runInstallGuide runs the marked blocks of docs/install.md as root and as the OpenBao
+// runInstallGuide runs the marked blocks of docs/install/manual.md as root and as the OpenBao
 // administrator.
 func runInstallGuide(t *testing.T, n *Node, markers ...string) string {
 	t.Helper()

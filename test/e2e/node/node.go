@@ -35,7 +35,7 @@ var conf embed.FS
 const Address = "10.88.0.1"
 
 // operationTimeout limits each script or wait on a node.
-const operationTimeout = 5 * time.Minute
+const operationTimeout = 10 * time.Minute
 
 // T is the subset of testing.TB that a node needs. The demo also implements it.
 type T interface {

@@ -8,7 +8,7 @@ import (
 	"github.com/baokms/baokms/internal/testutil/doctest"
 )
 
-// InstallProvider follows docs/install.md on a machine outside the cluster until the provider is
+// InstallProvider follows docs/install/manual.md on a machine outside the cluster until the provider is
 // ready, and returns the host path of the KMS socket. The caller must log in to OpenBao first.
 func (o *OpenBao) InstallProvider() string {
 	o.t.Helper()
@@ -22,15 +22,15 @@ func (o *OpenBao) InstallProvider() string {
 		}
 	}
 	o.Run("PATH=.:$PATH\n" + doctest.Code(o.t, docs.Install, "init") +
-		"cp bao-kms-provider bao-kms-manager ca.pem openbao-kms; cd openbao-kms\n" +
-		doctest.Code(o.t, docs.Install, "client-certificates", "configure-openbao"))
+		"cp bao-kms-provider bao-kms-manager workload-a; cd workload-a\n" +
+		doctest.Code(o.t, docs.Install, "configure-openbao"))
 	o.Machine = o.StartMachine(o.t)
-	if err := os.CopyFS(o.Machine.Path(installDir), os.DirFS(o.Path(installDir+"/openbao-kms"))); err != nil {
+	if err := os.CopyFS(o.Machine.Path(installDir), os.DirFS(o.Path(installDir+"/workload-a"))); err != nil {
 		o.t.Fatal(err)
 	}
 	o.Machine.Run(o.t, "cd "+installDir+`
 echo 192.0.2.1 openbao.example.net >> /etc/hosts
-`+doctest.Code(o.t, docs.Install, "install-binary", "install-files")+`
+`+doctest.Code(o.t, docs.Install, "extract-bundle", "install-binary", "install-files")+`
 runuser -u openbao-kms -- bao-kms-provider serve > /var/log/bao-kms-provider.log 2>&1 &
 `+doctest.Code(o.t, docs.Install, "verify-provider", "verify-key"))
 	return o.Machine.Path("/run/openbao-kms/kms.sock")

@@ -29,25 +29,9 @@ umount -n -l /mnt
 ip link set lo up
 [ -n "$name" ] || { sleep infinity & wait; exit; }
 
-# The kubelet overwrites these host-wide sysctls unless they have the values it expects, so mask
-# them with files that contain those values.
-mkdir -p /run/sysctl
-for setting in vm/overcommit_memory=1 vm/panic_on_oom=0 kernel/panic=10 kernel/panic_on_oops=1 \
-	kernel/keys/root_maxkeys=1000000 kernel/keys/root_maxbytes=25000000; do
-	file=/run/sysctl/${setting//[\/=]/.}
-	echo "${setting#*=}" > "$file"
-	mount -n --bind "$file" "/proc/sys/${setting%=*}"
-done
-# Create the parent cgroup for pods (one per hierarchy with cgroup v1). It gets a higher CPU weight
-# than other tests because a Raft leader steps down after 2.5 seconds without contact.
-hierarchies=(/sys/fs/cgroup/*/)
-[ ! -f /sys/fs/cgroup/cgroup.procs ] || hierarchies=(/sys/fs/cgroup/)
-for h in "${hierarchies[@]}"; do
-	mkdir -p "$h$name"
-	for f in cpuset.cpus cpuset.mems; do [ ! -f "$h$f" ] || cat "$h$f" > "$h$name/$f"; done
-	[ ! -f "$h$name/cpu.shares" ] || echo 8192 > "$h$name/cpu.shares"
-	[ ! -f "$h$name/cpu.weight" ] || echo 800 > "$h$name/cpu.weight"
-done
+source /opt/conf/kernel.sh
+mask_sysctls
+create_cgroups "$name"
 # The bridge connects the pods and has the node's address. Service traffic is routed to it and
 # forwarded by kube-proxy.
 ip link add cni0 type bridge

@@ -1,4 +1,4 @@
-# Starts the external OpenBao server that docs/install.md requires and initializes it on the first
+# Starts the external OpenBao server that docs/install/manual.md requires and initializes it on the first
 # run. The server uses auto-unseal.
 export BAO_ADDR=https://10.88.0.1:8200 BAO_CACERT=ca.pem
 if [ ! -f openbao.hcl ]; then

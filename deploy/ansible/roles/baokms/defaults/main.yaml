@@ -1,0 +1,4 @@
+# meta/argument_specs.yaml describes the variables.
+baokms_bundle: "{{ baokms_bundle_dir }}/{{ inventory_hostname }}.tar"
+baokms_kubespray: false
+baokms_install_args: []

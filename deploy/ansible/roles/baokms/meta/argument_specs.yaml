@@ -1,0 +1,24 @@
+argument_specs:
+  main:
+    short_description: Encrypt the Secrets of a kubeadm control plane with OpenBao
+    options:
+      baokms_dist_dir:
+        description: Absolute path of the directory with the archives of one release.
+        type: path
+        required: true
+      baokms_bundle_dir:
+        description: Absolute path of the directory that C(bao-kms-provider init) wrote.
+        type: path
+        required: true
+      baokms_bundle:
+        description: The host's bundle. Defaults to the file that is named after the inventory host.
+        type: path
+      baokms_kubespray:
+        description: Whether Kubespray manages the cluster with this inventory.
+        type: bool
+        default: false
+      baokms_install_args:
+        description: Additional arguments for the installer, such as C(--timeout=10m).
+        type: list
+        elements: str
+        default: []

@@ -1,0 +1,13 @@
+apiVersion: kubeadm.k8s.io/v1beta4
+kind: ClusterConfiguration
+kubernetesVersion: v1.37.1
+imageRepository: localhost
+# The name resolves to every control-plane node, and clients try the addresses in turn.
+controlPlaneEndpoint: api.example.net:6443
+dns: {disabled: true}
+proxy: {disabled: true}
+etcd:
+  local:
+    extraArgs:
+      - {name: unsafe-no-fsync, value: "true"}
+      - {name: election-timeout, value: "5000"}
