@@ -71,6 +71,11 @@ func (r release) writeInstallTree(dir, binaryName, arch string) error {
 	if err := writeFile(filepath.Join(dir, "bin", binaryName), binary, 0o755); err != nil {
 		return err
 	}
+	if binaryName == "bao-kms-manager" {
+		if err := os.Symlink(binaryName, filepath.Join(dir, "bin", "kubectl-baokms")); err != nil {
+			return err
+		}
+	}
 	if err := writeManPages(filepath.Join(dir, "share/man/man1"), binaryName); err != nil {
 		return err
 	}
@@ -183,18 +188,23 @@ func (r release) tarDirectory(prefix, dir string) ([]byte, error) {
 		if err != nil {
 			return err
 		}
-		content, err := os.ReadFile(name)
-		if err != nil {
-			return err
-		}
 		relativePath, err := filepath.Rel(dir, name)
 		if err != nil {
 			return err
 		}
-		err = t.WriteHeader(&tar.Header{
-			Name: path.Join(prefix, filepath.ToSlash(relativePath)), Mode: int64(info.Mode().Perm()), Size: info.Size(), ModTime: r.date,
-		})
+		header := &tar.Header{Name: path.Join(prefix, filepath.ToSlash(relativePath)), Mode: int64(info.Mode().Perm()), ModTime: r.date}
+		var content []byte
+		if d.Type() == fs.ModeSymlink {
+			header.Typeflag = tar.TypeSymlink
+			header.Linkname, err = os.Readlink(name)
+		} else {
+			header.Size = info.Size()
+			content, err = os.ReadFile(name)
+		}
 		if err != nil {
+			return err
+		}
+		if err := t.WriteHeader(header); err != nil {
 			return err
 		}
 		_, err = t.Write(content)
