@@ -201,8 +201,9 @@ func (i *installer) readPeers(ctx context.Context) (peers []serverState, err err
 }
 
 // acquireLease excludes other nodes. The Lease does not expire, because an interrupted run can leave
-// a file that its API server loads at any later time.
-func (s *server) acquireLease(ctx context.Context) error {
+// a file that its API server loads at any later time. If another node holds the Lease, acquireLease
+// returns that node's name.
+func (s *server) acquireLease(ctx context.Context) (otherHolder string, err error) {
 	leases := s.CoordinationV1().Leases(metav1.NamespaceSystem)
 	lease, err := leases.Create(ctx, &coordinationv1.Lease{
 		ObjectMeta: metav1.ObjectMeta{Name: leaseName},
@@ -212,13 +213,12 @@ func (s *server) acquireLease(ctx context.Context) error {
 		lease, err = leases.Get(ctx, leaseName, metav1.GetOptions{})
 	}
 	if err != nil {
-		return fmt.Errorf("acquiring the Lease %s: %w", leaseName, err)
+		return "", fmt.Errorf("acquiring the Lease %s: %w", leaseName, err)
 	}
 	if holder := lease.Spec.HolderIdentity; holder != nil && *holder != s.name {
-		return refuse("install is running or was interrupted on %s; let it finish or run it there again. "+
-			"If that node no longer exists, run 'kubectl --namespace kube-system delete lease %s'", *holder, leaseName)
+		return *holder, nil
 	}
-	return nil
+	return "", nil
 }
 
 // releaseLease also works after ctx is canceled.

@@ -56,7 +56,7 @@ type Result struct {
 	Complete bool `json:"complete"`
 	// FirstBoot is true if the node was prepared for kubeadm init or kubeadm join.
 	FirstBoot bool `json:"firstBoot,omitempty"`
-	// WaitingFor lists the API servers whose stage prevented this run from proceeding.
+	// WaitingFor lists the nodes whose stage or unfinished run prevented this run from proceeding.
 	WaitingFor []string `json:"waitingFor"`
 	// Verdict is the result of the final etcd scan, ignoring fragments. It is Unknown if the cluster
 	// has no objects to encrypt, and empty if there was no such scan.
@@ -177,10 +177,17 @@ func (i *installer) runWithLease(ctx context.Context, run func(context.Context) 
 	if i.DryRun {
 		return run(ctx)
 	}
-	if err := i.local.acquireLease(ctx); err != nil {
+	holder, err := i.local.acquireLease(ctx)
+	if err != nil {
 		return err
 	}
-	err := run(ctx)
+	if holder != "" {
+		i.result.WaitingFor = []string{holder}
+		i.result.Next = fmt.Sprintf("The installer is running or was interrupted on %s; let it finish or run it there again. "+
+			"If that node no longer exists, run 'kubectl --namespace kube-system delete lease %s'.", holder, leaseName)
+		return nil
+	}
+	err = run(ctx)
 	if err != nil && (i.hasUnconfirmedChange() || i.checkLoaded(context.WithoutCancel(ctx)) != nil) {
 		return err
 	}
