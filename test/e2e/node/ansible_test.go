@@ -34,6 +34,9 @@ func TestAnsibleAsRoot(t *testing.T) {
 		h.Run(t, "[ ! -e /etc/openbao-kms ]")
 	}
 
+	if len(c.hosts) > 1 {
+		c.interruptInstallation()
+	}
 	c.run(playbook)
 	for _, h := range c.hosts {
 		assertEncryptedAndReadable(t, h.Node, "before")
@@ -56,6 +59,17 @@ func TestAnsibleAsRoot(t *testing.T) {
 	if got := countUnchangedHosts(c.run(playbook)); got != len(c.hosts) {
 		t.Errorf("the run after the upgrade reports no changes on %d hosts, want %d", got, len(c.hosts))
 	}
+}
+
+// interruptInstallation brings cp-1 to stage 1, and kills the installer on cp-2 while it holds the
+// Lease and restarts the API server.
+func (c *cluster) interruptInstallation() {
+	c.t.Helper()
+	const install = "/usr/local/bin/bao-kms-manager install /var/lib/baokms-bundle.tar --ignore-owner"
+	c.hosts[0].Run(c.t, install)
+	c.hosts[1].Run(c.t, install+` &
+		until grep -q encryption-provider-config /etc/kubernetes/manifests/kube-apiserver.yaml; do sleep 0.1; done
+		kill -KILL $!`)
 }
 
 // installAnsible installs Ansible, deploy/ansible and the guide's inventory on the workstation.

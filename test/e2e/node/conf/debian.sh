@@ -57,7 +57,7 @@ mount -n -t sysfs -o ro sysfs sys
 # systemd always uses cgroup v2. If the host's controllers are in v1 hierarchies, containerd.sh
 # takes them from /opt/cgroup.
 source "$dir/conf/kernel.sh"
-create_cgroups "$name"
+create_cgroups "$name" 4
 mount -n -t tmpfs tmpfs opt/cgroup
 for h in "${hierarchies[@]}"; do
 	echo 0 > "$h$name/cgroup.procs"

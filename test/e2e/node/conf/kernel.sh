@@ -12,16 +12,16 @@ mask_sysctls() {
 	done
 }
 
-# Create the parent cgroup for pods (one per hierarchy with cgroup v1). It gets a higher CPU weight
-# than other tests because a Raft leader steps down after 2.5 seconds without contact.
+# create_cgroups NAME WEIGHT creates a cgroup with WEIGHT times the default CPU weight in each
+# hierarchy, and sets the array "hierarchies".
 create_cgroups() {
-	local name=$1
+	local name=$1 weight=$2
 	hierarchies=(/sys/fs/cgroup/*/)
 	[ ! -f /sys/fs/cgroup/cgroup.procs ] || hierarchies=(/sys/fs/cgroup/)
 	for h in "${hierarchies[@]}"; do
 		mkdir -p "$h$name"
 		for f in cpuset.cpus cpuset.mems; do [ ! -f "$h$f" ] || cat "$h$f" > "$h$name/$f"; done
-		[ ! -f "$h$name/cpu.shares" ] || echo 8192 > "$h$name/cpu.shares"
-		[ ! -f "$h$name/cpu.weight" ] || echo 800 > "$h$name/cpu.weight"
+		[ ! -f "$h$name/cpu.shares" ] || echo $((weight * 1024)) > "$h$name/cpu.shares"
+		[ ! -f "$h$name/cpu.weight" ] || echo $((weight * 100)) > "$h$name/cpu.weight"
 	done
 }

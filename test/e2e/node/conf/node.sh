@@ -31,7 +31,9 @@ ip link set lo up
 
 source /opt/conf/kernel.sh
 mask_sysctls
-create_cgroups "$name"
+# Pods get a higher CPU weight than other tests because a Raft leader steps down after 2.5 seconds
+# without contact.
+create_cgroups "$name" 8
 # The bridge connects the pods and has the node's address. Service traffic is routed to it and
 # forwarded by kube-proxy.
 ip link add cni0 type bridge

@@ -16,7 +16,7 @@
       check_mode: false
       register: baokms_run
       changed_when: (baokms_run.stdout | default('{}', true) | from_json).changed | default(false)
-      # A host that is ahead of the others after an interrupted run continues in the next round.
+      # After an interrupted run, a host that must wait for another continues in the next round.
       failed_when:
         - baokms_run.rc != 0
         - not (baokms_run.stdout | default('{}', true) | from_json).waitingFor | default([])

@@ -1,6 +1,7 @@
 apiVersion: kubeadm.k8s.io/v1beta4
 kind: ClusterConfiguration
 kubernetesVersion: v1.37.1
+encryptionAlgorithm: ECDSA-P256 # faster to generate than RSA
 imageRepository: localhost
 # The name resolves to every control-plane node, and clients try the addresses in turn.
 controlPlaneEndpoint: api.example.net:6443
