@@ -257,7 +257,7 @@ var buildRelease = sync.OnceValues(func() (string, error) {
 	if err := os.Symlink(filepath.Join(paths.Root, "bin"), filepath.Join(binDir, runtime.GOARCH)); err != nil {
 		return "", err
 	}
-	cmd := exec.Command("go", "run", ".", "-version", "v1.0.0", "-date", "2027-01-02T03:04:05Z", "-bin-dir", binDir, "-output-dir", distDir)
+	cmd := exec.Command("go", "run", ".", "-version", "v1.0.0", "-date", "2026-01-02T03:04:05Z", "-bin-dir", binDir, "-output-dir", distDir)
 	cmd.Dir = filepath.Join(paths.Root, "hack", "release")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("building the release: %w\n%s", err, out)
