@@ -16,8 +16,8 @@ func (a *app) rootCommand() *cobra.Command {
 		Short: "Track key rotation and retirement across a control plane",
 		Long: `bao-kms-manager reports whether every bao-kms-provider in a control plane uses
 the same key, when data can safely be rewritten, and which old key versions a
-retirement would remove or has removed on each node. It never changes a node,
-and no API server depends on it, so it can be stopped or deleted at any time.
+retirement would remove or has removed on each node. No API server depends on
+it, and only the install command changes a node.
 
 Exit codes: 0 success, 1 unclassified, 2 usage, 4 a check failed, 5 runtime
 failure.`,

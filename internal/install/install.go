@@ -81,6 +81,7 @@ type installer struct {
 	providerPath string
 	result       Result
 	plannedSteps []string // the steps that a dry run has logged
+	hasResumed   bool     // whether the run found an interrupted change
 
 	// These fields are nil on a node without an API server.
 	manifest *manifest
@@ -155,7 +156,7 @@ func (i *installer) connect() error {
 
 // resumeAndCheck finishes an interrupted change and verifies that the cluster is supported.
 func (i *installer) resumeAndCheck(ctx context.Context) error {
-	if i.hasUnconfirmedChange() {
+	if i.hasResumed = i.hasUnconfirmedChange(); i.hasResumed {
 		err := i.applyChange("Wait for the API server to load an interrupted change", func() error { return i.confirmOrRevert(ctx) })
 		if err != nil {
 			return err
@@ -214,8 +215,7 @@ func (i *installer) reconcileStages(ctx context.Context) error {
 			return err
 		}
 		if len(lagging) > 0 {
-			i.result.WaitingFor = lagging
-			i.result.Next = fmt.Sprintf("Stage %d is not safe yet. Run the command on %s first.", next, strings.Join(lagging, ", "))
+			i.recordLaggingPeers(next, lagging)
 			return nil
 		}
 		if err := i.enterStage(ctx, next, peers); err != nil {
@@ -231,6 +231,15 @@ func (i *installer) reconcileStages(ctx context.Context) error {
 		return i.finishRollback(ctx)
 	}
 	return i.finishInstallation(ctx)
+}
+
+func (i *installer) recordLaggingPeers(next Stage, lagging []string) {
+	if i.hasResumed { // finishing the interrupted stage was this run's task
+		i.result.Next = describeNextRun(lagging)
+		return
+	}
+	i.result.WaitingFor = lagging
+	i.result.Next = fmt.Sprintf("Stage %d is not safe yet. Run the command on %s first.", next, strings.Join(lagging, ", "))
 }
 
 func describeNextRun(lagging []string) string {
@@ -332,7 +341,7 @@ func (i *installer) applyChange(description string, apply func() error) error {
 		// Later stages find the same work to do, because a dry run does not perform it.
 		if !slices.Contains(i.plannedSteps, description) {
 			i.plannedSteps = append(i.plannedSteps, description)
-			i.Log(description + " (dry run)")
+			i.Log("[dry run] " + description)
 		}
 		return nil
 	}

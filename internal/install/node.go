@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -103,13 +104,16 @@ func (i *installer) prepareNewNode(ctx context.Context) error {
 	final := *i.spec.File(bundle.FinalFile)
 	switch {
 	case exists("/var/lib/rancher/k3s/server") || exists("/var/lib/rancher/rke2/server"):
-		return refuse("k3s or RKE2 manages this node's API server; follow docs/install/k3s-rke2.md")
+		return refuse("k3s or RKE2 manages this node's API server; follow docs/install/k3s.md")
 	case exists(kubeletKubeconfig) || exists("/var/lib/etcd/member"):
 		return refuse("this node belongs to a cluster, but %s is missing; use a control-plane node, or restore the manifest", manifestPath)
 	case exists(final.Target) && !isInstalled(final):
 		return refuse("%s belongs to an earlier installation; restore %s, or move the file away if the node was reset", final.Target, manifestPath)
 	case i.Rollback:
 		return i.finishRollback(ctx)
+	case i.spec.Instance > 1 && !exists(filepath.Dir(i.spec.socketPath)):
+		return refuse("a bundle from a key migration needs the first provider's directories; install the provider's package, " +
+			"or copy openbao-kms.conf in /etc/sysusers.d and /etc/tmpfiles.d from another control-plane node and reboot")
 	}
 	if err := i.installProvider(ctx); err != nil {
 		return err
