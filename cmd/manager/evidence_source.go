@@ -27,7 +27,7 @@ func addServerFlags(flags *pflag.FlagSet) *serverFlags {
 	flags.StringVar(&f.credentials.CAFile, "cacert", "", "`path` of the CA certificate of etcd or the SQL server")
 	flags.StringVar(&f.credentials.CertFile, "cert", "", "`path` of the client certificate")
 	flags.StringVar(&f.credentials.KeyFile, "key", "", "`path` of the client key")
-	flags.StringVar(&f.credentials.User, "user", "", "`name` of the etcd or SQL user")
+	flags.StringVar(&f.credentials.User, "datastore-user", "", "`name` of the etcd or SQL user")
 	flags.StringVar(&f.passwordFile, "password-file", "", "`path` of a file with the user's password; overrides $"+datastorePasswordEnv)
 	return f
 }
@@ -36,7 +36,7 @@ func (f *serverFlags) newServer(address string, getenv func(string) string) (evi
 	credentials := f.credentials
 	// etcdctl accepts NAME:PASSWORD, which a server would quote as an unknown user.
 	if strings.Contains(credentials.User, ":") {
-		return nil, fmt.Errorf("--user accepts only a name; pass the password with --password-file or $%s", datastorePasswordEnv)
+		return nil, fmt.Errorf("--datastore-user accepts only a name; pass the password with --password-file or $%s", datastorePasswordEnv)
 	}
 	credentials.Password = getenv(datastorePasswordEnv)
 	if f.passwordFile != "" {

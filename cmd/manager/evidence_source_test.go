@@ -26,7 +26,7 @@ func TestEvidenceNeverPrintsPasswords(t *testing.T) {
 		"nats://canary@127.0.0.1:1":                         cli.ExitUsage,
 		"kine:canary@tcp(127.0.0.1:1)/db":                   cli.ExitUsage,
 		"host=db;password=canary":                           cli.ExitUsage,
-		"postgres://127.0.0.1:1 --user=kine:canary":         cli.ExitUsage,
+		"postgres://127.0.0.1:1 --datastore-user=kine:canary":         cli.ExitUsage,
 		"file postgres://kine:canary@127.0.0.1:1/db":        cli.ExitUsage,
 	} {
 		o := execute(t, nil, strings.Fields("evidence "+args)...)

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/spf13/cobra"
@@ -14,7 +15,8 @@ import (
 
 // kubeconfigFlags selects the API server that a command connects to.
 type kubeconfigFlags struct {
-	kubeconfig, context string
+	kubeconfig string
+	overrides  clientcmd.ConfigOverrides
 }
 
 // addKubeconfigFlags adds --kubeconfig and --context.
@@ -22,7 +24,22 @@ func addKubeconfigFlags(cmd *cobra.Command) *kubeconfigFlags {
 	c := &kubeconfigFlags{}
 	cmd.Flags().StringVar(&c.kubeconfig, "kubeconfig", "",
 		"kubeconfig `file` (default $KUBECONFIG, then ~/.kube/config, then the pod's service account)")
-	cmd.Flags().StringVar(&c.context, "context", "", "`name` of the kubeconfig context (default the current context)")
+	cmd.Flags().StringVar(&c.overrides.CurrentContext, "context", "", "`name` of the kubeconfig context (default the current context)")
+	return c
+}
+
+// addKubectlFlags adds kubectl's connection flags, such as --server and --as, to a client command.
+func addKubectlFlags(cmd *cobra.Command) *kubeconfigFlags {
+	c := addKubeconfigFlags(cmd)
+	names := clientcmd.RecommendedConfigOverrideFlags("")
+	names.ClusterOverrideFlags.APIServer.ShortName = "s"
+	// An empty name omits a flag. --context is already defined, no command is limited to a
+	// namespace, and API servers no longer support basic authentication.
+	names.CurrentContext.LongName = ""
+	names.ContextOverrideFlags.Namespace.LongName = ""
+	names.AuthOverrideFlags.Username.LongName = ""
+	names.AuthOverrideFlags.Password.LongName = ""
+	clientcmd.BindOverrideFlags(&c.overrides, cmd.Flags(), names)
 	return c
 }
 
@@ -30,7 +47,7 @@ func addKubeconfigFlags(cmd *cobra.Command) *kubeconfigFlags {
 func (c *kubeconfigFlags) loadConfig() (*rest.Config, string, error) {
 	rules := clientcmd.NewDefaultClientConfigLoadingRules()
 	rules.ExplicitPath = c.kubeconfig
-	loader := clientcmd.NewNonInteractiveDeferredLoadingClientConfig(rules, &clientcmd.ConfigOverrides{CurrentContext: c.context})
+	loader := clientcmd.NewNonInteractiveDeferredLoadingClientConfig(rules, &c.overrides)
 	config, err := loader.ClientConfig()
 	if err != nil {
 		return nil, "", runtimeError(fmt.Errorf("loading the kubeconfig: %w; set --kubeconfig, or run in a pod with a service account", err))
@@ -49,6 +66,8 @@ func (c *kubeconfigFlags) newReader() (client.Reader, error) {
 	if err != nil {
 		return nil, err
 	}
+	// API discovery ignores the caller's context, so it needs a timeout of its own.
+	config.Timeout = cmp.Or(config.Timeout, readTimeout)
 	scheme := runtime.NewScheme()
 	if err := v1alpha1.AddToScheme(scheme); err != nil {
 		return nil, err

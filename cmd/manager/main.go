@@ -1,6 +1,7 @@
 // Command bao-kms-manager is the optional companion of bao-kms-provider. It runs the
 // KMSRotationPlan and OpenBaoCluster controllers and the node reporter, and provides the related
-// client commands. See docs/design/manager.md.
+// client commands. Installed as kubectl-baokms, it is a kubectl plugin with only the client
+// commands. See docs/design/manager.md.
 //
 // This package defines flags, help, output and exit codes. The commands are implemented in the
 // packages under internal/.
@@ -13,6 +14,8 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"path/filepath"
+	"strings"
 	"syscall"
 
 	"k8s.io/client-go/rest"
@@ -28,6 +31,8 @@ func runtimeError(err error) error { return cli.Exit(cli.ExitRuntime, err) }
 type app struct {
 	stdout, stderr io.Writer
 	getenv         func(string) string
+	// isPlugin is true if the program runs as the kubectl plugin.
+	isPlugin bool
 	// runController runs the KMSRotationPlan controller until ctx is canceled.
 	runController func(context.Context, *rest.Config, kmsrotationplan.Options) error
 }
@@ -37,6 +42,7 @@ func main() {
 	// Restore the default handlers, so that a second signal terminates the process immediately.
 	context.AfterFunc(ctx, stop)
 	a := &app{stdout: os.Stdout, stderr: os.Stderr, getenv: os.Getenv, runController: kmsrotationplan.Run}
+	a.isPlugin = strings.HasPrefix(filepath.Base(os.Args[0]), pluginExecutable)
 	os.Exit(a.run(ctx, os.Args[1:]))
 }
 

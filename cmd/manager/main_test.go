@@ -8,8 +8,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"net/http"
-	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
@@ -23,7 +21,6 @@ import (
 	"github.com/baokms/baokms/internal/cli"
 	"github.com/baokms/baokms/internal/cli/clitest"
 	"github.com/baokms/baokms/internal/controller/kmsrotationplan"
-	"github.com/baokms/baokms/internal/controller/kmsrotationplan/approval"
 	"github.com/baokms/baokms/internal/process"
 	"github.com/baokms/baokms/internal/provider/config"
 )
@@ -80,9 +77,6 @@ func TestExitCodes(t *testing.T) {
 		{"controller fails", []string{"run", "--kubeconfig", config}, errors.New("leader election lost"),
 			cli.ExitRuntime, "bao-kms-manager: leader election lost"},
 		{"clean shutdown", []string{"run", "--kubeconfig", config}, nil, cli.ExitOK, "manager.shutdown"},
-		{"missing subcommand", []string{"plan"}, nil, cli.ExitUsage, "show, export, verify"},
-		{"missing plan name", []string{"plan", "show"}, nil, cli.ExitUsage, "accepts 1 arg(s), received 0"},
-		{"show with unreachable server", []string{"plan", "show", "p", "--kubeconfig", config}, nil, cli.ExitRuntime, `KMSRotationPlan "p"`},
 		{"missing resource", []string{"rewrite"}, nil, cli.ExitUsage, "requires at least 1 arg(s)"},
 		{"rewrite with unreachable server", []string{"rewrite", "secrets", "--kubeconfig", config}, nil, cli.ExitRuntime, "127.0.0.1:1"},
 		{"missing node name", []string{"node-reporter", "--report-socket", "/s"}, nil, cli.ExitUsage, "$NODE_NAME"},
@@ -186,96 +180,6 @@ func TestLogUsesProviderFieldNames(t *testing.T) {
 	}
 	if line["message"] != "manager.start" || line["level"] != "INFO" || line["ts"] == nil || line["lease_namespace"] != "keys" {
 		t.Errorf("unexpected log line: %v", line)
-	}
-}
-
-func TestPlanShowAndExport(t *testing.T) {
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set("Content-Type", "application/json")
-		switch r.URL.Path {
-		case "/apis", "/apis/kms.baokms.io":
-			group := `{"kind":"APIGroup","apiVersion":"v1","name":"kms.baokms.io",` +
-				`"versions":[{"groupVersion":"kms.baokms.io/v1alpha1","version":"v1alpha1"}]}`
-			if r.URL.Path == "/apis" {
-				group = `{"kind":"APIGroupList","apiVersion":"v1","groups":[` + group + `]}`
-			}
-			fmt.Fprint(w, group)
-		case "/apis/kms.baokms.io/v1alpha1":
-			fmt.Fprint(w, `{"kind":"APIResourceList","apiVersion":"v1","groupVersion":"kms.baokms.io/v1alpha1",`+
-				`"resources":[{"name":"kmsrotationplans","kind":"KMSRotationPlan"}]}`)
-		case "/apis/kms.baokms.io/v1alpha1/kmsrotationplans/existing":
-			fmt.Fprint(w, `{"apiVersion":"kms.baokms.io/v1alpha1","kind":"KMSRotationPlan","metadata":{"name":"existing","generation":1},`+
-				`"spec":{"providerName":"p","nodes":{"names":["cp-1"]}},
-"status":{"observedGeneration":1,"validUntil":"2999-01-01T00:00:00Z","phase":"RewriteSafe",`+
-				`"conditions":[{"type":"Ready","status":"True","reason":"RewriteSafe","message":"Rewrite now."}]}}`)
-		default:
-			w.WriteHeader(http.StatusNotFound)
-			fmt.Fprint(w, `{"kind":"Status","apiVersion":"v1","status":"Failure","reason":"NotFound","code":404}`)
-		}
-	}))
-	defer server.Close()
-	config := writeKubeconfig(t, server.URL)
-	text := execute(t, nil, "plan", "show", "existing", "--kubeconfig", config)
-	if text.code != cli.ExitOK || !strings.Contains(text.stdout, "existing") ||
-		!strings.Contains(text.stdout, "Rewrite now.") || text.stderr != "" {
-		t.Errorf("plan show: exit code %d, stdout %q, stderr %q", text.code, text.stdout, text.stderr)
-	}
-	var view struct {
-		Kind, Name string
-		Observed   bool
-		Status     struct{ Phase string }
-	}
-	asJSON := execute(t, nil, "plan", "show", "existing", "--kubeconfig", config, "--output", "json")
-	if err := json.Unmarshal([]byte(asJSON.stdout), &view); err != nil {
-		t.Fatal(err)
-	}
-	if view.Kind != "PlanView" || view.Name != "existing" || !view.Observed || view.Status.Phase != "RewriteSafe" {
-		t.Errorf("unexpected JSON output: %+v", view)
-	}
-	for condition, code := range map[string]int{"Ready": cli.ExitOK, "RewriteSafe": cli.ExitCheckFailed} {
-		gate := execute(t, nil, "plan", "show", "existing", "--kubeconfig", config, "--require", condition)
-		if gate.code != code || !strings.Contains(gate.stdout, "existing") || strings.Contains(gate.stderr, condition) != (code != cli.ExitOK) {
-			t.Errorf("--require %s: exit code %d, stderr %q", condition, gate.code, gate.stderr)
-		}
-	}
-	export := execute(t, nil, "plan", "export", "existing", "--kubeconfig", config)
-	if export.code != cli.ExitCheckFailed || !strings.Contains(export.stderr, "retirement") || export.stdout != "" {
-		t.Errorf("export without a retirement: exit code %d, stderr %q", export.code, export.stderr)
-	}
-	missing := execute(t, nil, "plan", "show", "missing", "--kubeconfig", config)
-	if missing.code != cli.ExitRuntime || !strings.Contains(missing.stderr, `"missing"`) ||
-		!strings.Contains(missing.stderr, "kubectl get krp") || missing.stdout != "" {
-		t.Errorf("missing plan: exit code %d, stderr %q", missing.code, missing.stderr)
-	}
-}
-
-func TestPlanVerify(t *testing.T) {
-	r := approval.Review{APIVersion: approval.APIVersion, Kind: approval.Kind,
-		Retirement: approval.Retirement{ProviderName: "p", BeforeVersion: 2}}
-	r.Digest = r.Retirement.Digest()
-	exported, err := r.YAML()
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, c := range []struct {
-		name, doc  string
-		code       int
-		wantOutput string
-	}{
-		{"unmodified", string(exported), cli.ExitOK, r.Digest + "\n"},
-		{"edited", strings.Replace(string(exported), "beforeVersion: 2", "beforeVersion: 3", 1), cli.ExitCheckFailed, "digest"},
-		{"wrong kind", "apiVersion: kms.baokms.io/v1alpha1\nkind: KMSRotationPlan\n", cli.ExitCheckFailed, approval.Kind},
-	} {
-		file := filepath.Join(t.TempDir(), "review.yaml")
-		if err := os.WriteFile(file, []byte(c.doc), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		if got := execute(t, nil, "plan", "verify", file); got.code != c.code || !strings.Contains(got.stdout+got.stderr, c.wantOutput) {
-			t.Errorf("%s: exit code %d, stdout %q, stderr %q", c.name, got.code, got.stdout, got.stderr)
-		}
-	}
-	if got := execute(t, nil, "plan", "verify", "/does/not/exist"); got.code != cli.ExitRuntime {
-		t.Errorf("missing file: exit code %d, stderr %q", got.code, got.stderr)
 	}
 }
 

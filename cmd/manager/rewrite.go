@@ -59,7 +59,7 @@ the command at any time and run it again to resume. Afterward, run
   bao-kms-manager rewrite services/specs example.org/things`,
 		Args: cobra.MinimumNArgs(1),
 	}
-	run := &rewriteRun{app: a, cluster: addKubeconfigFlags(cmd)}
+	run := &rewriteRun{app: a, cluster: addKubectlFlags(cmd)}
 	flags := cmd.Flags()
 	flags.BoolVar(&run.options.DryRun, "dry-run", false, "report what a rewrite would do, without storing any object")
 	flags.BoolVar(&run.options.AllowChanges, "allow-changes", false, "store objects even if a mutating webhook or policy changes them")

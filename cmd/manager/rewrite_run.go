@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/dustin/go-humanize/english"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
 	"github.com/baokms/baokms/internal/cli"
@@ -60,7 +61,7 @@ func (r *rewriteRun) execute(ctx context.Context, resources []schema.GroupVersio
 		if err != nil {
 			return err
 		}
-		r.printLine("%s: found %d objects, about %s", resource.GroupResource(), inventory.Count(), rewrite.FormatBytes(inventory.Bytes))
+		r.printLine("%s: found %s, about %s", resource.GroupResource(), formatObjectCount(inventory.Count()), rewrite.FormatBytes(inventory.Bytes))
 		inventories, bytes = append(inventories, inventory), bytes+inventory.Bytes
 	}
 	r.printMutators(ctx, resources)
@@ -151,7 +152,7 @@ func (r *rewriteRun) rewriteAll(ctx context.Context, inventories []*rewrite.Inve
 	case rejected > 0:
 		return errors.New("rejected objects may remain in plaintext or under an old key; fix the errors above and run the same command again")
 	case !r.options.DryRun:
-		r.printLine("Run 'bao-kms-manager evidence' to verify how the objects are stored.")
+		r.printLine("Run '%s evidence' to verify how the objects are stored.", r.commandName())
 	}
 	return nil
 }
@@ -198,11 +199,13 @@ func formatProgress(p rewrite.Progress, elapsed time.Duration) string {
 	return line
 }
 
+func formatObjectCount(count int) string { return english.Plural(count, "object", "") }
+
 func formatSummary(p rewrite.Progress, dryRun bool) string {
-	summary := fmt.Sprintf("%d objects, %d rewritten, %d rejected", p.Done, p.Written, p.Rejected)
+	summary := fmt.Sprintf("%s, %d rewritten, %d rejected", formatObjectCount(p.Done), p.Written, p.Rejected)
 	switch {
 	case dryRun:
-		summary = fmt.Sprintf("dry run of %d objects, %d would change, %d rejected", p.Done, p.Changed, p.Rejected)
+		summary = fmt.Sprintf("dry run of %s, %d would change, %d rejected", formatObjectCount(p.Done), p.Changed, p.Rejected)
 	case p.Changed > 0:
 		summary += fmt.Sprintf(", %d changed by admission", p.Changed)
 	}

@@ -21,15 +21,22 @@ and no API server depends on it, so it can be stopped or deleted at any time.
 
 Exit codes: 0 success, 1 unclassified, 2 usage, 4 a check failed, 5 runtime
 failure.`,
-		Example: `  # Show the status and next steps of a rotation
-  bao-kms-manager plan show workload-a-2026q4
+		Example: `  # Show the state of the key and the next step
+  bao-kms-manager status
 
-  # Run the controller outside the cluster
-  bao-kms-manager run --kubeconfig admin.conf`,
+  # Re-encrypt all Secrets with the active key
+  bao-kms-manager rewrite secrets`,
 	}
-	root.AddCommand(a.runCommand(), a.reporterCommand(), a.planCommand(), a.openbaoCommand(), a.evidenceCommand(),
-		a.rewriteCommand(), cli.NewVersionCommand(program, view.APIVersion))
-	root.AddCommand(cli.NewGenerateManCommand(manSections))
+	root.AddCommand(
+		a.evidenceCommand(),
+		a.rewriteCommand(),
+		cli.NewVersionCommand(program, view.APIVersion),
+	)
+	if a.isPlugin {
+		configurePlugin(root)
+	} else {
+		root.AddCommand(a.runCommand(), a.reporterCommand(), a.openbaoCommand(), cli.NewGenerateManCommand(manSections))
+	}
 	cli.Configure(root, a.stdout, a.stderr)
 	return root
 }

@@ -14,16 +14,20 @@ const (
 	JSON = "json"
 )
 
-// AddOutputFlag adds --output and returns a pointer to its value, Text or JSON.
+// AddOutputFlag adds --output (-o) and returns a pointer to its value, Text or JSON.
 func AddOutputFlag(cmd *cobra.Command) *string {
-	return AddChoiceFlag(cmd, "output", "output format: text or json", Text, JSON)
+	return addChoiceFlag(cmd, "output", "o", "output format: text or json", []string{Text, JSON})
 }
 
 // AddChoiceFlag adds a flag that accepts one of choices and returns a pointer to its value. choices
 // must not be empty, and its first element is the default.
 func AddChoiceFlag(cmd *cobra.Command, name, usage string, choices ...string) *string {
+	return addChoiceFlag(cmd, name, "", usage, choices)
+}
+
+func addChoiceFlag(cmd *cobra.Command, name, shorthand, usage string, choices []string) *string {
 	c := &choiceValue{choices[0], choices}
-	cmd.Flags().Var(c, name, usage)
+	cmd.Flags().VarP(c, name, shorthand, usage)
 	RegisterCompletion(cmd, name, cobra.ShellCompDirectiveNoFileComp, choices...)
 	return &c.value
 }

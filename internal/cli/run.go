@@ -70,7 +70,7 @@ func Run(ctx context.Context, root *cobra.Command, args []string, formatError Er
 	code, lines := classifyError(err, started, formatError)
 	for i, line := range lines {
 		if i == 0 {
-			line = root.Name() + ": " + line
+			line = root.DisplayName() + ": " + line
 		}
 		cmd.PrintErrln(text.Escape(line))
 	}

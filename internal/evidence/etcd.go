@@ -22,7 +22,7 @@ import (
 const (
 	quorumHint = "this member may be partitioned from its cluster and have stale data; " +
 		"use one that 'etcdctl endpoint health' reports as healthy"
-	rootRoleHint = "a snapshot requires a user with etcd's root role; pass --user and --password-file, " +
+	rootRoleHint = "a snapshot requires a user with etcd's root role; pass --datastore-user and --password-file, " +
 		"or a client certificate with that user's name"
 	connectionHint = "check that this is an etcd client URL; a TLS endpoint needs https://, --cacert, --cert and --key"
 )
@@ -44,10 +44,10 @@ func newEtcdServer(address string, credentials Credentials) (Server, error) {
 		return nil, err
 	}
 	if u.User != nil || u.RawQuery != "" {
-		return nil, errors.New("an etcd URL cannot contain credentials or parameters; use --user and --password-file")
+		return nil, errors.New("an etcd URL cannot contain credentials or parameters; use --datastore-user and --password-file")
 	}
 	if (credentials.User == "") != (credentials.Password == "") {
-		return nil, errors.New("etcd requires both a user and a password; use --user and --password-file")
+		return nil, errors.New("etcd requires both a user and a password; use --datastore-user and --password-file")
 	}
 	tlsConfig, err := credentials.loadTLSConfig()
 	if err != nil {

@@ -167,14 +167,6 @@ func validateFile(f *os.File, rule Rule, untrusted bool) *problem.Error {
 // othersRead is the world-readable bit, which files in a Secret volume have by default.
 const othersRead fs.FileMode = 0o004
 
-// isMountedSecret reports whether f is on a read-only tmpfs, which is how the kubelet mounts
-// Secrets. World read access is then limited to the container, because only root can reach the
-// volume on the host.
-func isMountedSecret(f *os.File) bool {
-	var st unix.Statfs_t
-	return unix.Fstatfs(int(f.Fd()), &st) == nil && int64(st.Type) == unix.TMPFS_MAGIC && int64(st.Flags)&unix.ST_RDONLY != 0
-}
-
 func notRegularError() *problem.Error {
 	return problem.New("", "is not a regular file", "replace it with a regular file")
 }

@@ -100,7 +100,7 @@ func testServerAccess(t *testing.T, c *cluster) {
 	c.db.runSQL(t, c.db.createReaderSQL)
 	passwordFile := filepath.Join(t.TempDir(), "password")
 	must(t, os.WriteFile(passwordFile, []byte(password+"\n"), 0o600))
-	login := []string{c.db.address, "--user=reader", "--password-file", passwordFile}
+	login := []string{c.db.address, "--datastore-user=reader", "--password-file", passwordFile}
 	assertSecretCounts(t, c.scan(cli.ExitOK, append(login, "--cacert", c.db.ca.CertFile())...), secretCounts{encrypted: secretCount})
 
 	for want, args := range map[string][]string{

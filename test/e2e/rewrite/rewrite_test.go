@@ -179,7 +179,7 @@ func (c *cluster) assertEvidence(t *testing.T, code int, args ...string) {
 }
 
 func (c *cluster) testDryRun(t *testing.T) {
-	c.rewrite(t, "--dry-run", "deployments").AssertExit(t, 0, "found 1 objects", "KiB", webhookName, "2.0 GiB", "assumed")
+	c.rewrite(t, "--dry-run", "deployments").AssertExit(t, 0, "found 1 object,", "KiB", webhookName, "2.0 GiB", "assumed")
 	c.assertStoredVersion(t, "deployments/", "plaintext")
 }
 

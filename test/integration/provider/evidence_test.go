@@ -38,10 +38,10 @@ func TestEvidenceAuthenticatesToEtcd(t *testing.T) {
 		password, wantErr string
 	}{
 		"root certificate":      {flags: append(root, trust)},
-		"password file":         {flags: append(guest, trust, "--user=root", "--password-file", passwordFile)},
-		"password variable":     {flags: append(guest, trust, "--user=root"), password: etcdPassword},
-		"wrong password":        {flags: append(guest, trust, "--user=root"), password: "canary", wantErr: "authentication failed"},
-		"no password":           {flags: append(guest, trust, "--user=root"), wantErr: "--password-file"},
+		"password file":         {flags: append(guest, trust, "--datastore-user=root", "--password-file", passwordFile)},
+		"password variable":     {flags: append(guest, trust, "--datastore-user=root"), password: etcdPassword},
+		"wrong password":        {flags: append(guest, trust, "--datastore-user=root"), password: "canary", wantErr: "authentication failed"},
+		"no password":           {flags: append(guest, trust, "--datastore-user=root"), wantErr: "--password-file"},
 		"no root role":          {flags: append(guest, trust), wantErr: "root role"},
 		"no CA":                 {flags: root, wantErr: "CA with --cacert"},
 		"wrong CA":              {flags: append(root, "--cacert", other.CertFile()), wantErr: "CA with --cacert"},
