@@ -93,8 +93,9 @@ manager:
     enabled: true
     maxUnavailable: 1
 
+  # The requests are sized for 300 plans with 900 node reports.
   resources:
-    requests: {cpu: 50m, memory: 64Mi}
+    requests: {cpu: 50m, memory: 128Mi}
     limits: {memory: 512Mi}
   podAnnotations: {}
   podLabels: {}

@@ -283,14 +283,16 @@ func TestDocumentedCommandLinesAreValid(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	found := 0
-	for _, page := range append(pages, repoRoot+"README.md") {
-		found += clitest.CheckDocument(t, page, func(stdout *bytes.Buffer) *cobra.Command {
-			return (&app{stdout: stdout, stderr: io.Discard, getenv: func(string) string { return "" }}).rootCommand()
-		})
-	}
-	if found < 3 {
-		t.Errorf("found %d command lines, want at least 3", found)
+	for _, isPlugin := range []bool{false, true} {
+		found := 0
+		for _, page := range append(pages, repoRoot+"README.md") {
+			found += clitest.CheckDocument(t, page, func(stdout *bytes.Buffer) *cobra.Command {
+				return (&app{stdout: stdout, stderr: io.Discard, getenv: func(string) string { return "" }, isPlugin: isPlugin}).rootCommand()
+			})
+		}
+		if found < 3 {
+			t.Errorf("plugin %t: found %d command lines, want at least 3", isPlugin, found)
+		}
 	}
 }
 

@@ -70,7 +70,7 @@ spec:
           resources:
             requests:
               cpu: 50m
-              memory: 64Mi
+              memory: 128Mi
             limits:
               memory: 512Mi
           securityContext:

@@ -1,13 +1,14 @@
-# A plan for three named nodes, without a retirement. The manager reports when all nodes use the
-# same key and when stored data can be rewritten with it.
+# A plan in a management cluster. It lists its nodes by name, because a selector cannot match the
+# nodes of another cluster.
 apiVersion: kms.baokms.io/v1alpha1
 kind: KMSRotationPlan
 metadata:
-  name: workload-a-2026q4
+  name: workload-b
+  annotations:
+    kms.baokms.io/transit-key: transit-kms/keys/workload-b # used in suggested bao commands
 spec:
-  providerName: openbao-kms-workload-a # transit.keyIdScope.providerName on the nodes
+  providerName: openbao-kms-workload-b # transit.keyIdScope.providerName on the nodes
   nodes:
     names: [cp-1, cp-2, cp-3]
-  targetTransitVersion: 3 # omit to accept any version that all nodes agree on
   reportMaxAge: 3m
   settleTime: 5m # effective minimum; an API server can keep using the old key for this long

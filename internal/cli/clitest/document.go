@@ -20,7 +20,9 @@ func CheckDocument(t *testing.T, file string, newRoot func(stdout *bytes.Buffer)
 	if err != nil {
 		t.Fatal(err)
 	}
-	calls := findInvocations(newRoot(&bytes.Buffer{}).Name(), string(page))
+	// A kubectl plugin's display name has two words.
+	root := newRoot(&bytes.Buffer{})
+	calls := findInvocations(root.Name(), strings.ReplaceAll(string(page), root.DisplayName(), root.Name()))
 	for _, call := range calls {
 		if err := parseArgs(newRoot(&bytes.Buffer{}), call); err != nil {
 			t.Errorf("%s: %q: %v", file, strings.Join(call, " "), err)

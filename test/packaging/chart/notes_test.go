@@ -1,10 +1,14 @@
 package chart
 
 import (
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
 
+	"sigs.k8s.io/yaml"
+
+	"github.com/baokms/baokms/api/v1alpha1"
 	"github.com/baokms/baokms/internal/testutil/goldentest"
 )
 
@@ -35,5 +39,24 @@ func TestInstallNotes(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+func TestPlanInInstallNotesCanBePasted(t *testing.T) {
+	for _, values := range []string{"", "reporter: {enabled: false}"} {
+		result, err := renderRelease(t, input{values: values})
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, hereDocument, _ := strings.Cut(result.Info.Notes, "kubectl apply -f -")
+		hereDocument, _, _ = strings.Cut(hereDocument, "  3. ")
+		manifest, err := exec.CommandContext(t.Context(), "sh", "-c", "cat"+hereDocument).CombinedOutput()
+		if err != nil {
+			t.Fatalf("%v: %s", err, manifest)
+		}
+		var plan v1alpha1.KMSRotationPlan
+		if err := yaml.UnmarshalStrict(manifest, &plan); err != nil || plan.Spec.ProviderName == "" || plan.Spec.Rewrite == nil {
+			t.Errorf("kubectl would receive an invalid or incomplete plan (%v):\n%s", err, manifest)
+		}
 	}
 }
