@@ -6,43 +6,39 @@ import (
 
 // Phase summarizes the conditions of a KMSRotationPlan.
 //
-// +kubebuilder:validation:Enum=Observing;Rotating;Settling;RewriteSafe;AwaitingReview;Approved;Applying;Retired;Degraded
+// +kubebuilder:validation:Enum=Observing;Rotating;Settling;Rewriting;Retiring;Steady;Degraded
 type Phase string
 
 // Phases, in the order in which a rotation passes through them.
 const (
 	// Observing means that at least one node has no valid report or is not ready.
 	Observing Phase = "Observing"
-	// Rotating means that a promotion is pending or that not all nodes use the target key.
+	// Rotating means that a promotion is pending or that not all nodes use the same key.
 	Rotating Phase = "Rotating"
 	// Settling means that the nodes have converged, but a rewrite is not safe yet.
 	Settling Phase = "Settling"
-	// RewriteSafe means that stored objects can be rewritten.
-	RewriteSafe Phase = "RewriteSafe"
-	// AwaitingReview means that a retirement digest is published and has not been approved.
-	AwaitingReview Phase = "AwaitingReview"
-	// Approved means that the retirement is approved and no node has applied it.
-	Approved Phase = "Approved"
-	// Applying means that some nodes have applied the retirement.
-	Applying Phase = "Applying"
-	// Retired means that all nodes have applied the retirement.
-	Retired Phase = "Retired"
-	// Degraded means that the observed state conflicts with the plan.
+	// Rewriting means that the requested rewrite has not finished.
+	Rewriting Phase = "Rewriting"
+	// Retiring means that the requested retirement has not finished.
+	Retiring Phase = "Retiring"
+	// Steady means that no work remains until the next rotation or retirement.
+	Steady Phase = "Steady"
+	// Degraded means that a failure or a conflict prevents progress.
 	Degraded Phase = "Degraded"
 )
 
 // Condition types of a KMSRotationPlan. See docs/design/manager.md.
 const (
-	ConditionNodesReporting     = "NodesReporting"
-	ConditionConverged          = "Converged"
-	ConditionAPIServersAgree    = "APIServersAgree"
-	ConditionRewriteSafe        = "RewriteSafe"
-	ConditionPreflightPassed    = "PreflightPassed"
-	ConditionRetirementPlanned  = "RetirementPlanned"
-	ConditionRetirementApproved = "RetirementApproved"
-	ConditionRetirementApplied  = "RetirementApplied"
-	ConditionDegraded           = "Degraded"
-	ConditionReady              = "Ready"
+	ConditionNodesReporting  = "NodesReporting"
+	ConditionConverged       = "Converged"
+	ConditionAPIServersAgree = "APIServersAgree"
+	ConditionRewriteSafe     = "RewriteSafe"
+	ConditionPreflightPassed = "PreflightPassed"
+	ConditionRetired         = "Retired"
+	ConditionMinimumSafe     = "MinimumSafe"
+	ConditionReconciling     = "Reconciling"
+	ConditionStalled         = "Stalled"
+	ConditionReady           = "Ready"
 )
 
 // KMSRotationPlanStatus is the observed state of a KMSRotationPlan.
@@ -53,7 +49,7 @@ type KMSRotationPlanStatus struct {
 	// +optional
 	ObservedGeneration int64 `json:"observedGeneration,omitempty"`
 	// ValidUntil is the time after which this status must be treated as stale. The manager renews
-	// it periodically. It is unset in the Retired phase, which does not expire.
+	// it periodically.
 	//
 	// +optional
 	ValidUntil *metav1.Time `json:"validUntil,omitempty"`
@@ -61,6 +57,10 @@ type KMSRotationPlanStatus struct {
 	//
 	// +optional
 	Phase Phase `json:"phase,omitempty"`
+	// Next is the next step.
+	//
+	// +optional
+	Next *NextStep `json:"next,omitempty"`
 	// ActiveKeyIDHash is the hash of the key_id that all nodes use for encryption. It is unset
 	// unless all nodes report the same key.
 	//
@@ -86,7 +86,7 @@ type KMSRotationPlanStatus struct {
 	// +listType=map
 	// +listMapKey=name
 	Nodes []NodeStatus `json:"nodes,omitempty"`
-	// Rewrite reports the progress of the rewrite that the manager started.
+	// Rewrite reports the progress of spec.rewrite for the current key.
 	//
 	// +optional
 	Rewrite *RewriteStatus `json:"rewrite,omitempty"`
@@ -94,19 +94,46 @@ type KMSRotationPlanStatus struct {
 	//
 	// +optional
 	Retirement *RetirementStatus `json:"retirement,omitempty"`
-	// NewestKey is the newest key that all nodes have used at the same time. The manager uses it to
-	// detect a node that regresses to an older key.
+	// VerifiedConfigurationHash identifies the EncryptionConfiguration with which an API server was
+	// observed to encrypt through this provider. API servers that have loaded it need not repeat
+	// that proof.
 	//
 	// +optional
-	NewestKey *ObservedKey `json:"newestKey,omitempty"`
+	VerifiedConfigurationHash string `json:"verifiedConfigurationHash,omitempty"`
+	// EncryptionMinimum tracks a raised min_encryption_version, which must settle before a scan of
+	// etcd can justify a retirement.
+	//
+	// +optional
+	EncryptionMinimum *EncryptionMinimum `json:"encryptionMinimum,omitempty"`
+	// RetiredBefore is the beforeVersion of the latest retirement that completed or that preceded
+	// this plan, or 1 if there is none. Removing this or a later version requires an approval.
+	//
+	// +optional
+	RetiredBefore int32 `json:"retiredBefore,omitempty"`
+	// LapsedDigests identifies the last 16 retirements that lapsed or were withdrawn, newest first.
+	// The manager does not accept them again.
+	//
+	// +optional
+	// +listType=atomic
+	LapsedDigests []string `json:"lapsedDigests,omitempty"`
+	// SafeMinDecryptionVersion is the highest min_decryption_version that all current nodes
+	// tolerate. It is set only while the MinimumSafe condition is True.
+	//
+	// +optional
+	SafeMinDecryptionVersion int32 `json:"safeMinDecryptionVersion,omitempty"`
+	// History lists the last 10 keys that all nodes have used, newest first.
+	//
+	// +optional
+	// +listType=atomic
+	History []KeyRecord `json:"history,omitempty"`
 	// Summary contains values for the columns of kubectl get.
 	//
 	// +optional
 	Summary *PlanSummary `json:"summary,omitempty"`
 	// Conditions describe the state of the plan. The types are NodesReporting, Converged,
-	// APIServersAgree, RewriteSafe, Rewritten, PreflightPassed, RetirementPlanned,
-	// RetirementApproved, RetirementApplied, Degraded and Ready. Each message identifies the
-	// affected nodes and the next step.
+	// APIServersAgree, RewriteSafe, PreflightPassed, MinimumSafe, Reconciling, Stalled and Ready.
+	// Exactly one of the last three is True. Rewritten and Retired are present if the spec requests
+	// a rewrite or a retirement.
 	//
 	// +optional
 	// +listType=map
@@ -120,11 +147,15 @@ type PlanSummary struct {
 	//
 	// +optional
 	Nodes string `json:"nodes,omitempty"`
-	// Retirement describes retirement progress, for example "planned" or "2/3 applied". It is empty
+	// Retirement describes retirement progress, for example "lapsed" or "2/3 applied". It is empty
 	// if no retirement is requested.
 	//
 	// +optional
 	Retirement string `json:"retirement,omitempty"`
+	// Next abbreviates the next step, for example "ApplyRetirement on cp-2".
+	//
+	// +optional
+	Next string `json:"next,omitempty"`
 }
 
 // NodeStatus is the observed state of one node. It is atomic because per-field ownership metadata
@@ -152,6 +183,10 @@ type NodeStatus struct {
 	//
 	// +optional
 	TransitVersion int32 `json:"transitVersion,omitempty"`
+	// OldestVersion is the lowest Transit key version that the node retains for decryption.
+	//
+	// +optional
+	OldestVersion int32 `json:"oldestVersion,omitempty"`
 	// RotationState is active, pending or unknown.
 	//
 	// +optional
@@ -190,7 +225,8 @@ type NodeStatus struct {
 	//
 	// +optional
 	LastSeen *metav1.Time `json:"lastSeen,omitempty"`
-	// Retirement reports the node's retirement progress. It is unset if no retirement is requested.
+	// Retirement reports the node's progress with spec.retirement. Without an unfinished retirement,
+	// it previews the removal of all versions below the active one, if there are any.
 	//
 	// +optional
 	Retirement *NodeRetirementStatus `json:"retirement,omitempty"`
@@ -241,6 +277,10 @@ const (
 
 // NodeRetirementStatus reports the retirement progress of one node.
 type NodeRetirementStatus struct {
+	// BeforeVersion is the lowest Transit version that the retirement keeps.
+	//
+	// +optional
+	BeforeVersion int32 `json:"beforeVersion,omitempty"`
 	// RemovedVersions lists the Transit versions that the retirement removes, in ascending order.
 	//
 	// +optional
@@ -259,21 +299,31 @@ type NodeRetirementStatus struct {
 	//
 	// +optional
 	ActiveKeyIDHash string `json:"activeKeyIDHash,omitempty"`
-	// State is Planned, Applied or Changed. It is unset if the node has no retirement plan.
+	// State is Planned, Applied or Changed. It is unset in a preview.
 	//
 	// +optional
 	State RetirementState `json:"state,omitempty"`
-	// Problem explains why the node has no retirement plan.
-	//
-	// +optional
-	Problem string `json:"problem,omitempty"`
-	// Command applies the retirement when run as root on the node. It stops the provider, applies
-	// the change and waits until the provider is serving again. It is set only while the retirement
-	// is approved and the node has not applied it.
-	//
-	// +optional
-	Command string `json:"command,omitempty"`
 }
+
+// ApprovalState is the manager's decision about spec.retirement.
+//
+// +kubebuilder:validation:Enum=Pending;Approved;Completed;Lapsed;Invalid
+type ApprovalState string
+
+// Values of ApprovalState.
+const (
+	// ApprovalPending means that the manager needs a current report from every node to decide.
+	ApprovalPending ApprovalState = "Pending"
+	// ApprovalApproved means that the retirement matches the nodes, and some have not applied it.
+	ApprovalApproved ApprovalState = "Approved"
+	// ApprovalCompleted means that all nodes applied the retirement. The Retired condition reports
+	// whether that also holds for the current nodes.
+	ApprovalCompleted ApprovalState = "Completed"
+	// ApprovalLapsed means that the retirement is permanently rejected.
+	ApprovalLapsed ApprovalState = "Lapsed"
+	// ApprovalInvalid means that the retirement is malformed or was edited.
+	ApprovalInvalid ApprovalState = "Invalid"
+)
 
 // RetirementStatus reports retirement progress across all nodes.
 type RetirementStatus struct {
@@ -281,50 +331,69 @@ type RetirementStatus struct {
 	//
 	// +optional
 	BeforeVersion int32 `json:"beforeVersion,omitempty"`
-	// EvidenceFrom is the earliest start time of a rewrite that is accepted as evidence. It is set
-	// once OpenBao rejects encryption with the versions being retired and no API server uses them.
-	//
-	// +optional
-	EvidenceFrom *metav1.Time `json:"evidenceFrom,omitempty"`
-	// EvidenceRevision is the revision that a scan of the etcd cluster storing this plan must
-	// exceed to be accepted. It is set immediately after evidenceFrom and is cleared with it.
-	//
-	// +optional
-	EvidenceRevision int64 `json:"evidenceRevision,omitempty"`
-	// PlannedAt is the time since which every node has had its current retirement plan, whether
-	// applied or not.
-	//
-	// +optional
-	PlannedAt *metav1.Time `json:"plannedAt,omitempty"`
-	// Digest covers the provider name, beforeVersion, plannedAt, the evidence and every node's
-	// plan. To approve the retirement, copy it to spec.retirement.approvedDigest. It is unset until
-	// the evidence is valid and every node has a plan.
+	// Digest is the spec.retirement.digest that this status describes.
 	//
 	// +optional
 	Digest string `json:"digest,omitempty"`
-	// NodesPlanned is the number of nodes that have planned or applied the retirement.
-	NodesPlanned int32 `json:"nodesPlanned"`
-	// NodesApplied is the number of nodes that have applied the retirement.
+	// State is Pending, Approved, Completed, Lapsed or Invalid.
+	//
+	// +optional
+	State ApprovalState `json:"state,omitempty"`
+	// Reason is a code that explains the state. It is unset if the manager accepted the scans.
+	//
+	// +optional
+	Reason string `json:"reason,omitempty"`
+	// Message describes the reason.
+	//
+	// +optional
+	Message string `json:"message,omitempty"`
+	// NodesApplied is the number of nodes that retain no version below beforeVersion.
 	NodesApplied int32 `json:"nodesApplied"`
-	// ApprovedDigest is the most recently accepted approval. It is retained for as long as
-	// spec.retirement.approvedDigest has this value.
-	//
-	// +optional
-	ApprovedDigest string `json:"approvedDigest,omitempty"`
-	// ChangedNodes lists the nodes that changed their retirement plan, joined or left since the
-	// approval. It is empty while the approval is valid.
-	//
-	// +optional
-	// +listType=set
-	ChangedNodes []string `json:"changedNodes,omitempty"`
 }
 
-// ObservedKey identifies a key that all nodes have used at the same time.
-type ObservedKey struct {
-	// KeyIDHash is the hash of the key_id.
-	KeyIDHash string `json:"keyIDHash"`
+// EncryptionMinimum tracks the min_encryption_version that all nodes have observed.
+type EncryptionMinimum struct {
+	// Version is the lowest Transit version with which OpenBao encrypts.
+	Version int32 `json:"version"`
+	// Since is the time since which the nodes have been converged with this minimum.
+	Since metav1.Time `json:"since"`
+	// ScanAfter is the time at which the minimum settles. A retirement must not be planned earlier.
+	ScanAfter metav1.Time `json:"scanAfter"`
+	// Settled is true once no API server can write with a lower version.
+	//
+	// +optional
+	Settled bool `json:"settled,omitempty"`
+	// Revision is the revision that a scan of the etcd cluster storing this plan must exceed. It is
+	// set immediately after the minimum has settled.
+	//
+	// +optional
+	Revision int64 `json:"revision,omitempty"`
+}
+
+// AllowsScan reports whether a scan taken now can justify retiring the versions below before. m can
+// be nil.
+func (m *EncryptionMinimum) AllowsScan(before int32) bool {
+	return m != nil && m.Version >= before && m.Settled && m.Revision > 0
+}
+
+// KeyRecord is the history of one key. All times are those of the manager's observations.
+type KeyRecord struct {
 	// TransitVersion is the Transit key version.
 	TransitVersion int32 `json:"transitVersion"`
-	// FirstSeen is the time at which all nodes were first observed using the key.
-	FirstSeen metav1.Time `json:"firstSeen"`
+	// KeyIDHash is the hash of the key_id.
+	KeyIDHash string `json:"keyIDHash"`
+	// ActivatedAt is the time at which all nodes first used the key.
+	ActivatedAt metav1.Time `json:"activatedAt"`
+	// SettledAt is the time at which a rewrite with the key first became safe.
+	//
+	// +optional
+	SettledAt *metav1.Time `json:"settledAt,omitempty"`
+	// RewrittenAt is the time at which the requested rewrite with the key first finished.
+	//
+	// +optional
+	RewrittenAt *metav1.Time `json:"rewrittenAt,omitempty"`
+	// RetiredAt is the time at which a retirement of the key completed.
+	//
+	// +optional
+	RetiredAt *metav1.Time `json:"retiredAt,omitempty"`
 }

@@ -2,11 +2,28 @@ package v1alpha1
 
 import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/baokms/baokms/api/retirement"
 )
 
-// KMSRotationPlan tracks one rotation of a Transit key across a control plane. It specifies the
-// nodes that must converge and the key versions to retire afterward. The manager reports progress
-// in the status. It never modifies a node; administrators apply the retirement on each node.
+// Annotations of a KMSRotationPlan.
+const (
+	// AnnotationTransitKey is the path of the Transit key, as MOUNT/keys/NAME. The manager uses it
+	// only to complete the commands in status.next.
+	AnnotationTransitKey = "kms.baokms.io/transit-key"
+	// AnnotationOpenBaoNamespace is the OpenBao namespace of the Transit key, if any.
+	AnnotationOpenBaoNamespace = "kms.baokms.io/openbao-namespace"
+	// AnnotationRewritten records a successful run of the rewrite command, as
+	// KEY_ID_HASH:RESOURCE,RESOURCE. It is not evidence for a retirement.
+	AnnotationRewritten = "kms.baokms.io/rewritten"
+)
+
+// ControlPlaneLabel is the Node label that a plan selects by default, regardless of its value.
+const ControlPlaneLabel = "node-role.kubernetes.io/control-plane"
+
+// KMSRotationPlan follows every rotation of one cluster's Transit key. Create one plan per cluster
+// and keep it. The manager reports progress and the next step in the status. It never modifies a
+// node or OpenBao; administrators apply a retirement on each node.
 //
 // +kubebuilder:object:root=true
 // +kubebuilder:subresource:status
@@ -16,19 +33,19 @@ import (
 // +kubebuilder:printcolumn:name="Phase",type=string,JSONPath=`.status.phase`
 // +kubebuilder:printcolumn:name="Version",type=integer,JSONPath=`.status.activeTransitVersion`
 // +kubebuilder:printcolumn:name="Nodes",type=string,JSONPath=`.status.summary.nodes`
-// +kubebuilder:printcolumn:name="Converged",type=string,JSONPath=`.status.conditions[?(@.type=="Converged")].status`
-// +kubebuilder:printcolumn:name="Rewrite-Safe",type=string,JSONPath=`.status.conditions[?(@.type=="RewriteSafe")].status`
+// +kubebuilder:printcolumn:name="Ready",type=string,JSONPath=`.status.conditions[?(@.type=="Ready")].status`
 // +kubebuilder:printcolumn:name="Retirement",type=string,JSONPath=`.status.summary.retirement`
+// +kubebuilder:printcolumn:name="Next",type=string,JSONPath=`.status.summary.next`
 // +kubebuilder:printcolumn:name="Age",type=date,JSONPath=`.metadata.creationTimestamp`
 type KMSRotationPlan struct {
 	metav1.TypeMeta   `json:",inline"`
 	metav1.ObjectMeta `json:"metadata,omitzero"`
 
-	// Spec is the desired state of the rotation.
+	// Spec is the desired state of the plan.
 	//
 	// +required
 	Spec KMSRotationPlanSpec `json:"spec,omitzero"`
-	// Status is the observed state of the rotation. Only the manager writes it. Its
+	// Status is the observed state of the plan. Only the manager writes it. Its
 	// observedGeneration defaults to -1 so that clients wait for the first reconciliation.
 	//
 	// +optional
@@ -37,8 +54,6 @@ type KMSRotationPlan struct {
 }
 
 // KMSRotationPlanSpec is the desired state of a KMSRotationPlan.
-//
-// +kubebuilder:validation:XValidation:rule="!has(self.retirement) || !has(self.targetTransitVersion) || self.retirement.beforeVersion <= self.targetTransitVersion",message="retirement.beforeVersion must be less than or equal to targetTransitVersion; a higher value would retire the target version"
 type KMSRotationPlanSpec struct {
 	// ProviderName must match transit.keyIdScope.providerName in the provider configuration. It
 	// must be a single line of at most 1024 characters without leading or trailing whitespace. This
@@ -51,16 +66,10 @@ type KMSRotationPlanSpec struct {
 	// +kubebuilder:validation:XValidation:rule="self == oldSelf",message="providerName is immutable; create a new plan instead"
 	ProviderName string `json:"providerName"`
 	// Nodes selects the nodes that must converge. A node without a report prevents convergence.
-	//
-	// +required
-	Nodes NodeSet `json:"nodes"`
-	// TargetTransitVersion is the Transit key version that all nodes must use. If unset, the nodes
-	// can converge on any version.
+	// Defaults to the Nodes with the label node-role.kubernetes.io/control-plane.
 	//
 	// +optional
-	// +kubebuilder:validation:Minimum=1
-	// +kubebuilder:validation:Maximum=2147483647
-	TargetTransitVersion *int32 `json:"targetTransitVersion,omitempty"`
+	Nodes NodeSet `json:"nodes,omitzero"`
 	// ReportMaxAge is the age at which a node report expires. It must be between 1s and 24h and
 	// should exceed the node reporters' heartbeat interval. Defaults to 3m, including when a Go
 	// client leaves it zero.
@@ -82,23 +91,24 @@ type KMSRotationPlanSpec struct {
 	// +kubebuilder:validation:MaxLength=40
 	// +kubebuilder:validation:XValidation:rule="self.matches('^([0-9]{1,6}([.][0-9]{1,3})?(h|m|s|ms)){1,4}$') && duration(self) <= duration('168h')",message="settleTime must be a duration from 0s to 168h, such as 5m or 1h30m"
 	SettleTime metav1.Duration `json:"settleTime,omitzero"`
-	// Rewrite configures automatic re-encryption of stored objects. If unset, the manager starts no
-	// rewrite. It requires Kubernetes 1.37 or later, and the plan must be in the cluster that
-	// stores the objects.
+	// Rewrite lists the resources to re-encrypt after every rotation. The manager rewrites them on
+	// Kubernetes 1.37 or later if the plan is in the cluster that stores them. Otherwise status.next
+	// gives the command to run. If unset, the manager starts no rewrite.
 	//
 	// +optional
 	Rewrite *Rewrite `json:"rewrite,omitempty"`
-	// Retirement requests the retirement of old key versions. If unset, the plan is complete when
-	// stored objects can be rewritten.
+	// Retirement approves the removal of old key versions. Generate it with `kubectl baokms retire`.
+	// Setting or changing it requires the approve verb. A completed retirement can stay in the spec
+	// until the next one replaces it.
 	//
 	// +optional
-	Retirement *Retirement `json:"retirement,omitempty"`
+	Retirement *retirement.Retirement `json:"retirement,omitempty"`
 }
 
-// NodeSet selects the nodes of a plan. The plan becomes Degraded if any other node reports the same
+// NodeSet selects the nodes of a plan. The plan becomes Stalled if any other node reports the same
 // provider name, unless that node is listed in except.
 //
-// +kubebuilder:validation:XValidation:rule="has(self.names) != has(self.selector)",message="exactly one of nodes.names and nodes.selector must be specified"
+// +kubebuilder:validation:XValidation:rule="!has(self.names) || !has(self.selector)",message="nodes.names and nodes.selector are mutually exclusive"
 type NodeSet struct {
 	// Names lists between 1 and 1000 unique node names.
 	//
@@ -127,61 +137,14 @@ type NodeSet struct {
 	Except []string `json:"except,omitempty"`
 }
 
-// Retirement requests and approves the retirement of old key versions.
-//
-// +kubebuilder:validation:XValidation:rule="!has(self.approvedDigest) || has(self.evidence)",message="approvedDigest requires evidence; specify evidence.rewriteStartedAt, evidence.rewrite and evidence.backups"
-type Retirement struct {
-	// BeforeVersion is the lowest Transit version to keep. The retirement removes all lower
-	// versions from every node's registry. It must be at least 2.
-	//
-	// +required
-	// +kubebuilder:validation:Minimum=2
-	// +kubebuilder:validation:Maximum=2147483647
-	BeforeVersion int32 `json:"beforeVersion"`
-	// Evidence shows that the old versions are no longer in use. It is covered by the digest and is
-	// required for approval.
-	//
-	// +optional
-	Evidence *Evidence `json:"evidence,omitempty"`
-	// ApprovedDigest approves the retirement. Set it to the reviewed value of
-	// status.retirement.digest. Any change to the data covered by the digest invalidates the
-	// approval.
-	//
-	// +optional
-	// +kubebuilder:validation:MaxLength=128
-	// +kubebuilder:validation:XValidation:rule="self.matches('^sha256:[0-9a-f]{64}$')",message="approvedDigest must be 'sha256:' followed by 64 lowercase hexadecimal digits; copy it from status.retirement.digest, or omit it to withhold approval"
-	ApprovedDigest string `json:"approvedDigest,omitempty"`
-}
-
-// Evidence records that all encrypted objects were rewritten.
-type Evidence struct {
-	// RewriteStartedAt is the time at which the rewrite of all encrypted objects started. It must
-	// not be earlier than status.retirement.evidenceFrom.
-	//
-	// +required
-	RewriteStartedAt metav1.Time `json:"rewriteStartedAt"`
-	// Rewrite is a free-form reference to a record of the completed rewrite, such as a change
-	// ticket.
-	//
-	// +required
-	// +kubebuilder:validation:MinLength=1
-	// +kubebuilder:validation:MaxLength=1024
-	// +kubebuilder:validation:XValidation:rule="self.matches('[\\\\p{L}\\\\p{N}]')",message="evidence.rewrite must contain a letter or digit; reference a record of the completed rewrite"
-	Rewrite string `json:"rewrite"`
-	// Backups is a free-form description of how backups that require the old versions are handled.
-	//
-	// +required
-	// +kubebuilder:validation:MinLength=1
-	// +kubebuilder:validation:MaxLength=1024
-	// +kubebuilder:validation:XValidation:rule="self.matches('[\\\\p{L}\\\\p{N}]')",message="evidence.backups must contain a letter or digit; describe how backups that require the old versions are handled"
-	Backups string `json:"backups"`
-	// Scans contains one scan, taken after the rewrite, of each etcd cluster that the API servers
-	// use.
-	//
-	// +optional
-	// +listType=atomic
-	// +kubebuilder:validation:MaxItems=16
-	Scans []Scan `json:"scans,omitempty"`
+// EffectiveSelector returns the specified or default selector, or nil if the set lists names.
+func (s NodeSet) EffectiveSelector() *metav1.LabelSelector {
+	if s.Selector != nil || len(s.Names) > 0 {
+		return s.Selector
+	}
+	return &metav1.LabelSelector{MatchExpressions: []metav1.LabelSelectorRequirement{
+		{Key: ControlPlaneLabel, Operator: metav1.LabelSelectorOpExists},
+	}}
 }
 
 // KMSRotationPlanList is a list of KMSRotationPlans.

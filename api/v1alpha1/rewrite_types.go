@@ -1,18 +1,16 @@
 package v1alpha1
 
 import (
+	"slices"
+	"strings"
+
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
 // Rewrite configures re-encryption of stored objects with one StorageVersionMigration per resource.
 type Rewrite struct {
-	// Start specifies when the rewrite starts. The only supported value is WhenSafe, which waits
-	// for the RewriteSafe condition to become True.
-	//
-	// +required
-	Start RewriteStart `json:"start"`
 	// Resources lists between 1 and 64 unique encrypted resources in the format printed by
-	// `bao-kms-manager evidence`, for example secrets or example.org/things.
+	// `kubectl baokms evidence`, for example secrets or example.org/things.
 	//
 	// +required
 	// +listType=set
@@ -20,7 +18,7 @@ type Rewrite struct {
 	// +kubebuilder:validation:MaxItems=64
 	// +kubebuilder:validation:items:MinLength=1
 	// +kubebuilder:validation:items:MaxLength=317
-	// +kubebuilder:validation:items:XValidation:rule="self.matches('^[a-z0-9.-]+(/[a-z0-9-]+)?$')",message="rewrite.resources must use the format printed by `bao-kms-manager evidence`, such as secrets or example.org/things"
+	// +kubebuilder:validation:items:XValidation:rule="self.matches('^[a-z0-9.-]+(/[a-z0-9-]+)?$')",message="rewrite.resources must use the format printed by `kubectl baokms evidence`, such as secrets or example.org/things"
 	Resources []string `json:"resources"`
 	// EtcdQuotaBytes is the value of etcd's --quota-backend-bytes. Migrations start only if the
 	// database and a second copy of the resources fit within 90% of it. If unset, the manager
@@ -31,19 +29,26 @@ type Rewrite struct {
 	EtcdQuotaBytes int64 `json:"etcdQuotaBytes,omitempty"`
 }
 
-// RewriteStart specifies when a rewrite starts.
-//
-// +kubebuilder:validation:Enum=WhenSafe
-type RewriteStart string
+// RewrittenResources returns the resources that AnnotationRewritten records for the given key.
+func (p *KMSRotationPlan) RewrittenResources(keyIDHash string) []string {
+	resources, found := strings.CutPrefix(p.Annotations[AnnotationRewritten], keyIDHash+":")
+	if !found || resources == "" {
+		return nil
+	}
+	return strings.Split(resources, ",")
+}
 
-// WhenSafe starts a rewrite once the condition RewriteSafe is True.
-const WhenSafe RewriteStart = "WhenSafe"
+// RecordRewrite adds resources to AnnotationRewritten, and discards the record of any other key.
+// Resources must be spelled as in spec.rewrite.resources.
+func (p *KMSRotationPlan) RecordRewrite(keyIDHash string, resources ...string) {
+	all := append(p.RewrittenResources(keyIDHash), resources...)
+	slices.Sort(all)
+	metav1.SetMetaDataAnnotation(&p.ObjectMeta, AnnotationRewritten, keyIDHash+":"+strings.Join(slices.Compact(all), ","))
+}
 
-// RewriteStatus reports the progress of the rewrite for the current key or, if a retirement is
-// requested, for the current status.retirement.evidenceFrom.
+// RewriteStatus reports the progress of the rewrite for the current key.
 type RewriteStatus struct {
-	// StartedAt is the time at which the rewrite started. Use it as
-	// spec.retirement.evidence.rewriteStartedAt.
+	// StartedAt is the time at which the manager started or first observed the rewrite.
 	//
 	// +optional
 	StartedAt *metav1.Time `json:"startedAt,omitempty"`
@@ -51,7 +56,7 @@ type RewriteStatus struct {
 	//
 	// +optional
 	EndedAt *metav1.Time `json:"endedAt,omitempty"`
-	// Resources lists the requested resources that have a migration or cannot be migrated.
+	// Resources lists the requested resources, except those whose rewrite is waiting to start.
 	//
 	// +optional
 	// +listType=map
@@ -65,7 +70,8 @@ type ResourceRewrite struct {
 	//
 	// +required
 	Resource string `json:"resource"`
-	// Migration is the name of the StorageVersionMigration.
+	// Migration is the name of the StorageVersionMigration. It is unset if an administrator rewrote
+	// the resource.
 	//
 	// +optional
 	Migration string `json:"migration,omitempty"`

@@ -17,11 +17,11 @@ spec:
       operations: [CREATE, UPDATE]
       resources: [kmsrotationplans]
   matchConditions:
-  # Removing an approval requires only permission to edit the plan.
+  # Removing a retirement requires only permission to edit the plan.
   - name: approves
     expression: >-
-      object.spec.?retirement.?approvedDigest.hasValue() &&
-      (oldObject == null || object.spec.retirement.approvedDigest != oldObject.spec.?retirement.?approvedDigest.orValue(''))
+      has(object.spec.retirement) &&
+      (oldObject == null || object.spec.retirement != oldObject.spec.?retirement.orValue(null))
   variables:
   - name: approvers
     expression: "'kms-approvers'"
