@@ -2,9 +2,7 @@ package main
 
 import (
 	"github.com/spf13/cobra"
-	"sigs.k8s.io/yaml"
 
-	"github.com/baokms/baokms/api/v1alpha1"
 	"github.com/baokms/baokms/internal/cli"
 	"github.com/baokms/baokms/internal/evidence"
 )
@@ -55,8 +53,7 @@ IDs, the provider's configuration. Both checks use exit codes 4 and 6.`,
     --provider-socket /run/openbao-kms/kms.sock`,
 		Args: cobra.ExactArgs(1),
 	}
-	output := cli.AddChoiceFlag(cmd, "output", "output format: text, json, or evidence (for a plan's spec.retirement.evidence.scans)",
-		cli.Text, cli.JSON, outputEvidence)
+	output := cli.AddOutputFlag(cmd)
 	names := cmd.Flags().Bool("names", false, "list the objects that do not use the newest version (all objects with --output json)")
 	prefix := cmd.Flags().String("etcd-prefix", "",
 		"count only the objects under this API server `prefix`; required if it has several path segments")
@@ -108,20 +105,10 @@ IDs, the provider's configuration. Both checks use exit codes 4 and 6.`,
 // exitInconclusive is the exit code if no check failed, but the result of one is unknown.
 const exitInconclusive = 6
 
-// outputEvidence is the --output format for a plan's spec.retirement.evidence.scans.
-const outputEvidence = "evidence"
-
 func (a *app) writeEvidence(result evidence.Evidence, output string) error {
-	page := []byte(result.Text())
-	switch output {
-	case cli.JSON:
+	if output == cli.JSON {
 		return cli.WriteJSON(a.stdout, result)
-	case outputEvidence:
-		var err error
-		if page, err = yaml.Marshal([]v1alpha1.Scan{result.Scan()}); err != nil {
-			return err
-		}
 	}
-	_, err := a.stdout.Write(page)
+	_, err := a.stdout.Write([]byte(result.Text()))
 	return err
 }

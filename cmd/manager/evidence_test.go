@@ -10,9 +10,6 @@ import (
 	"strings"
 	"testing"
 
-	"sigs.k8s.io/yaml"
-
-	"github.com/baokms/baokms/api/v1alpha1"
 	"github.com/baokms/baokms/internal/cli"
 	"github.com/baokms/baokms/internal/evidence"
 )
@@ -49,14 +46,6 @@ func TestEvidence(t *testing.T) {
 	} else if err := json.Unmarshal([]byte(o.stdout), &found); err != nil || found.Source.Revision != 17 ||
 		len(found.KeyUsage) != 2 || found.KeyUsage[0].Objects[0] != "a/left" {
 		t.Errorf("unexpected JSON output (error: %v): %s", err, o.stdout)
-	}
-	// The evidence format can be pasted into a plan.
-	o := execute(t, nil, "evidence", file, "--output", "evidence")
-	var plan v1alpha1.Evidence
-	err := yaml.UnmarshalStrict([]byte("scans:\n"+o.stdout), &plan)
-	if err != nil || len(plan.Scans) != 1 || plan.Scans[0].SHA256 != found.Source.SHA256 ||
-		len(plan.Scans[0].Needs) != 2 || plan.Scans[0].Needs[0] != found.KeyUsage[0].ScanNeed {
-		t.Errorf("unexpected evidence output (error: %v): %s%s", err, o.stdout, o.stderr)
 	}
 	if o := execute(t, nil, "evidence", file); o.code != cli.ExitOK || !strings.Contains(o.stdout, "secrets") ||
 		strings.Contains(o.stdout, "a/left") || o.stderr != "" {

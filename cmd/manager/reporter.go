@@ -79,7 +79,7 @@ The exit code is 5 if the reporter cannot start.`,
 		if err := errors.Join(v1alpha1.AddToScheme(scheme), authenticationv1.AddToScheme(scheme), corev1.AddToScheme(scheme)); err != nil {
 			return err
 		}
-		apiClient, err := client.NewWithWatch(config, client.Options{Scheme: scheme})
+		apiClient, err := client.New(config, client.Options{Scheme: scheme})
 		if err != nil {
 			return runtimeError(fmt.Errorf("creating the Kubernetes client: %w", err))
 		}

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/baokms/baokms/api/v1alpha1"
+	"github.com/baokms/baokms/api/retirement"
 	"github.com/baokms/baokms/internal/identity"
 )
 
@@ -75,7 +75,7 @@ type Scope struct {
 // OutsidePrefix counts the live and retained values outside the scope.
 type OutsidePrefix struct {
 	// Keys counts the values encrypted by bao-kms-provider.
-	Keys []v1alpha1.ScanKey `json:"keys,omitempty"`
+	Keys []retirement.ScanKey `json:"keys,omitempty"`
 	// UnknownKey counts the encrypted values that might require any version of the Transit key.
 	UnknownKey int64 `json:"unknownKey"`
 	// OtherProvider counts the values encrypted by other providers.
@@ -88,7 +88,7 @@ type OutsidePrefix struct {
 
 // KeyUsage counts the objects of one resource that require one Transit key version.
 type KeyUsage struct {
-	v1alpha1.ScanNeed `json:",inline"`
+	retirement.ScanNeed `json:",inline"`
 	// Objects lists the names of the live objects if Options.Names is set.
 	Objects []string `json:"objects,omitempty"`
 }
@@ -115,8 +115,8 @@ const (
 func (o OtherUsage) HasUnknownKey() bool { return o.Encryption == Unknown || o.Encryption == Transit }
 
 // Scan converts the evidence to the form used in a KMSRotationPlan.
-func (e Evidence) Scan() v1alpha1.Scan {
-	s := v1alpha1.Scan{
+func (e Evidence) Scan() retirement.Scan {
+	s := retirement.Scan{
 		SHA256: e.Source.SHA256, Revision: e.Source.Revision, Plans: e.Source.Plans,
 		Source: e.Source.Kind, Incomplete: e.Source.Incomplete,
 		Prefix: e.Scope.Prefix, OutsidePrefix: e.OutsidePrefix.Keys, Unknown: e.OutsidePrefix.UnknownKey,
@@ -133,7 +133,7 @@ func (e Evidence) Scan() v1alpha1.Scan {
 			s.Unknown += o.Live + o.Retained
 		case e.isRelevant(o):
 			s.Unprotected = append(s.Unprotected,
-				v1alpha1.ScanUnprotected{Encryption: o.Encryption, Resource: o.Resource, Live: o.Live, Retained: o.Retained})
+				retirement.ScanUnprotected{Encryption: o.Encryption, Resource: o.Resource, Live: o.Live, Retained: o.Retained})
 		}
 	}
 	return s
@@ -176,7 +176,7 @@ func (c *counter) buildEvidence() Evidence {
 		case g.encryption != "":
 			e.OtherUsage = append(e.OtherUsage, OtherUsage{g.encryption, g.resource, g.live, g.retained, g.objects})
 		default:
-			e.KeyUsage = append(e.KeyUsage, KeyUsage{v1alpha1.ScanNeed{
+			e.KeyUsage = append(e.KeyUsage, KeyUsage{retirement.ScanNeed{
 				ProviderName: g.provider, KeyIDHash: identity.Hash(g.keyID),
 				TransitVersion: g.version, Resource: g.resource, Live: g.live, Retained: g.retained,
 			}, g.objects})
@@ -193,7 +193,7 @@ func compareGroups(a, b *group) int {
 func (o *OutsidePrefix) add(g *group) {
 	switch total := g.live + g.retained; g.encryption {
 	case "":
-		o.Keys = append(o.Keys, v1alpha1.ScanKey{
+		o.Keys = append(o.Keys, retirement.ScanKey{
 			ProviderName: g.provider, KeyIDHash: identity.Hash(g.keyID), TransitVersion: g.version, Live: g.live, Retained: g.retained,
 		})
 	case Unknown, Transit:

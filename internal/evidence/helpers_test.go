@@ -15,7 +15,7 @@ import (
 	"go.etcd.io/bbolt"
 	"google.golang.org/protobuf/encoding/protowire"
 
-	"github.com/baokms/baokms/api/v1alpha1"
+	"github.com/baokms/baokms/api/retirement"
 )
 
 // must panics if test setup fails.
@@ -43,7 +43,7 @@ func encryptedValue(provider string, version, size int) []byte {
 // keyUsage returns the expected count for values created by encryptedValue.
 func keyUsage(provider string, version int32, resource string, live, retained int64) KeyUsage {
 	hash := sha256.Sum256(fmt.Appendf(nil, "key-%d", version))
-	return KeyUsage{ScanNeed: v1alpha1.ScanNeed{
+	return KeyUsage{ScanNeed: retirement.ScanNeed{
 		ProviderName: provider, KeyIDHash: base64.RawURLEncoding.EncodeToString(hash[:]),
 		TransitVersion: version, Resource: resource, Live: live, Retained: retained,
 	}}

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/baokms/baokms/api/v1alpha1"
+	"github.com/baokms/baokms/api/retirement"
 	"github.com/baokms/baokms/internal/testutil/goldentest"
 )
 
@@ -47,7 +47,7 @@ func TestCompareKey(t *testing.T) {
 		trimmed = `{"data": {"latest_version": 4, "min_available_version": 4, "min_decryption_version": 4, "keys": {"4": 1715803300}}}`
 	)
 	report := string(must(os.ReadFile("../../api/report/testdata/node-healthy.json")))
-	live := KeyUsage{ScanNeed: v1alpha1.ScanNeed{ProviderName: "kms-a", KeyIDHash: v3KeyIDHash,
+	live := KeyUsage{ScanNeed: retirement.ScanNeed{ProviderName: "kms-a", KeyIDHash: v3KeyIDHash,
 		TransitVersion: 3, Resource: "secrets", Live: 2, Retained: 1}}
 	retained := live
 	retained.Live = 0
@@ -118,7 +118,7 @@ func TestOnlyCompleteDecryptionReportsDecryptable(t *testing.T) {
 		"unrecognized prefix": {Evidence{OutsidePrefix: OutsidePrefix{OtherProvider: 1}}, MethodDecryption, false},
 	} {
 		e := c.evidence
-		e.KeyUsage = []KeyUsage{{ScanNeed: v1alpha1.ScanNeed{KeyIDHash: v3KeyIDHash, Live: 1}}}
+		e.KeyUsage = []KeyUsage{{ScanNeed: retirement.ScanNeed{KeyIDHash: v3KeyIDHash, Live: 1}}}
 		e.setKeyCheck(c.method, "", nil)
 		if got := strings.Contains(e.Text(), "decryptable"); got != c.want {
 			t.Errorf("%s: decryptable is %t, want %t", name, got, c.want)

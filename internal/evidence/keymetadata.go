@@ -12,7 +12,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/baokms/baokms/api/report"
-	"github.com/baokms/baokms/api/v1alpha1"
+	"github.com/baokms/baokms/api/retirement"
 	"github.com/baokms/baokms/internal/identity"
 	"github.com/baokms/baokms/internal/provider/config"
 	"github.com/baokms/baokms/internal/provider/transit"
@@ -161,7 +161,7 @@ func (k *TransitKey) describeComparison() string {
 }
 
 // checkVersion returns an empty reason if the metadata shows no obstacle to decrypting n.
-func (k *TransitKey) checkVersion(n v1alpha1.ScanNeed) (reason, message string) {
+func (k *TransitKey) checkVersion(n retirement.ScanNeed) (reason, message string) {
 	version := int(n.TransitVersion)
 	snapshot, created := k.snapshots[version], k.created[version]
 	hash := snapshot.KeyIDHash

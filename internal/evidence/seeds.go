@@ -15,7 +15,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	kmsapi "k8s.io/kms/apis/v2"
 
-	"github.com/baokms/baokms/api/v1alpha1"
+	"github.com/baokms/baokms/api/retirement"
 	"github.com/baokms/baokms/internal/identity"
 	"github.com/baokms/baokms/internal/provider/kms"
 )
@@ -66,7 +66,7 @@ func (s *Seeds) Add(envelope Envelope) {
 	user := seedUser{string(envelope.ProviderName), string(envelope.Resource)}
 	usage := seed.usage[user]
 	if usage == nil {
-		usage = &KeyUsage{ScanNeed: v1alpha1.ScanNeed{ProviderName: user.provider, Resource: user.resource,
+		usage = &KeyUsage{ScanNeed: retirement.ScanNeed{ProviderName: user.provider, Resource: user.resource,
 			KeyIDHash: identity.Hash(seed.request.KeyId), TransitVersion: envelope.TransitVersion}}
 		seed.usage[user] = usage
 	}

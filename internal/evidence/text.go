@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/baokms/baokms/api/v1alpha1"
+	"github.com/baokms/baokms/api/retirement"
 	"github.com/baokms/baokms/internal/text"
 )
 
@@ -158,7 +158,7 @@ func (e Evidence) writeSummary(page *text.Page) {
 		switch {
 		case p.oldest == 1:
 			printf("Provider %s: key version 1 is still in use, so no version can be retired.", p.name)
-		case slices.ContainsFunc(e.OutsidePrefix.Keys, func(k v1alpha1.ScanKey) bool { return k.TransitVersion < p.oldest }):
+		case slices.ContainsFunc(e.OutsidePrefix.Keys, func(k retirement.ScanKey) bool { return k.TransitVersion < p.oldest }):
 			printf("Provider %s: the oldest key version under the prefix is %d, but values outside it use an older version, "+
 				"possibly of the same key.", p.name, p.oldest)
 		case conclusive:

@@ -3,7 +3,7 @@ package evidence
 import (
 	"testing"
 
-	"github.com/baokms/baokms/api/v1alpha1"
+	"github.com/baokms/baokms/api/retirement"
 	"github.com/baokms/baokms/internal/testutil/goldentest"
 )
 
@@ -26,7 +26,7 @@ func TestText(t *testing.T) {
 		"no-transit-key": {OtherUsage: []OtherUsage{otherUsage("aescbc", "secrets", 1, 0)}},
 		"incomplete":     {KeyUsage: []KeyUsage{current}, Source: Source{Incomplete: "the log is missing"}},
 		"outside-prefix": {KeyUsage: []KeyUsage{current}, OutsidePrefix: OutsidePrefix{Plaintext: 5,
-			Keys: []v1alpha1.ScanKey{{ProviderName: "kms-a", KeyIDHash: old.KeyIDHash, TransitVersion: 2, Live: 1}}}},
+			Keys: []retirement.ScanKey{{ProviderName: "kms-a", KeyIDHash: old.KeyIDHash, TransitVersion: 2, Live: 1}}}},
 	} {
 		goldentest.Check(t, "testdata/summary-"+name+".txt", e.Text())
 	}

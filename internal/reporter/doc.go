@@ -2,8 +2,7 @@
 // from the local provider's report socket into a KMSNodeReport. See docs/design/manager.md.
 //
 // One goroutine runs the sync loop. It scrapes the local API server if configured, reads the
-// socket, and writes the status if the content changed or a heartbeat is due. A second goroutine
-// watches the provider's KMSRotationPlans through a field selector and wakes the loop.
+// socket, and writes the status if the content changed or a heartbeat is due.
 //
 // # Invariants
 //
@@ -16,10 +15,8 @@
 //
 // # Retirement plans
 //
-// The reporter fetches a retirement plan for each KMSRotationPlan that references the local
-// provider and either lists this node or uses a selector. The reporter has no permission to read
-// Nodes, so it treats every selector as a match. Extra entries are harmless, because the manager
-// uses only the reports of nodes that the selector matches.
+// The reporter fetches the plan of each retirement that would remove a version on the node. It does
+// not read KMSRotationPlans.
 //
 // # Change detection
 //
@@ -34,4 +31,3 @@ package reporter
 // +kubebuilder:rbac:groups=authentication.k8s.io,resources=selfsubjectreviews,verbs=create
 // +kubebuilder:rbac:groups=kms.baokms.io,resources=kmsnodereports,verbs=get;list;create
 // +kubebuilder:rbac:groups=kms.baokms.io,resources=kmsnodereports/status,verbs=patch
-// +kubebuilder:rbac:groups=kms.baokms.io,resources=kmsrotationplans,verbs=list;watch

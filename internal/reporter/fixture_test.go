@@ -16,7 +16,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/serializer"
-	utilruntime "k8s.io/apimachinery/pkg/util/runtime"
 	"k8s.io/apimachinery/pkg/util/uuid"
 	"k8s.io/client-go/rest"
 	clienttesting "k8s.io/client-go/testing"
@@ -57,12 +56,6 @@ type fixture struct {
 	shutdown func()
 }
 
-func init() {
-	// The default error handlers are rate-limited by a global timestamp, which cannot be shared
-	// between synctest bubbles.
-	utilruntime.ErrorHandlers = nil
-}
-
 // runScenario runs scenario with a new fixture in synthetic time.
 func runScenario(t *testing.T, scenario func(t *testing.T, f *fixture)) {
 	t.Helper()
@@ -76,10 +69,7 @@ func runScenario(t *testing.T, scenario func(t *testing.T, f *fixture)) {
 		// Use a tracker without managed fields, which support uint64 in CRDs but not in Go types.
 		tracker := clienttesting.NewObjectTracker(scheme, serializer.NewCodecFactory(scheme).UniversalDecoder())
 		base := fake.NewClientBuilder().WithScheme(scheme).WithObjectTracker(tracker).
-			WithStatusSubresource(&v1alpha1.KMSNodeReport{}, &v1alpha1.KMSRotationPlan{}).
-			WithIndex(&v1alpha1.KMSRotationPlan{}, providerField, func(o client.Object) []string {
-				return []string{o.(*v1alpha1.KMSRotationPlan).Spec.ProviderName}
-			}).
+			WithStatusSubresource(&v1alpha1.KMSNodeReport{}).
 			WithIndex(&v1alpha1.KMSNodeReport{}, nodeField, func(o client.Object) []string {
 				return []string{o.(*v1alpha1.KMSNodeReport).Spec.NodeName}
 			}).Build()

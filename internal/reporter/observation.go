@@ -16,7 +16,7 @@ type observation struct {
 	// Exactly one of report and providerFailure is non-nil.
 	report          *report.NodeReport
 	providerFailure *fetchFailure
-	// plans has one entry per requested version, in order. It is empty if report is nil.
+	// plans has one entry per selected version, in order. It is empty if report is nil.
 	plans []v1alpha1.NodeRetirement
 	// apiServerScraper and scrapeFailure are the result of the scrape. Both are nil if scraping is
 	// disabled.
@@ -26,20 +26,19 @@ type observation struct {
 
 // Reasons for problems that the reporter generates. They use snake_case like the provider's.
 const (
-	problemPlanUnavailable     = "plan_unanswered"
-	problemRegistryChanged     = "registry_moved"
-	problemProviderUnreachable = "provider_unreachable"
+	problemPlanUnavailable = "plan_unanswered"
+	problemRegistryChanged = "registry_moved"
 )
 
 // maxObserveAttempts limits the attempts to read a report with consistent plans.
 const maxObserveAttempts = 3
 
-// observe fetches the report and the retirement plan for each version. It retries if the registry
+// observe fetches the report and the plan of each possible retirement. It retries if the registry
 // changes between the requests, and replaces any plan that remains inconsistent with a problem.
-func (s *socketClient) observe(ctx context.Context, versions []int32) observation {
+func (s *socketClient) observe(ctx context.Context) observation {
 	var o observation
 	for range maxObserveAttempts {
-		o = s.observeOnce(ctx, versions)
+		o = s.observeOnce(ctx)
 		if o.providerFailure != nil || o.isConsistent() {
 			break
 		}
@@ -53,13 +52,13 @@ func (s *socketClient) observe(ctx context.Context, versions []int32) observatio
 	return o
 }
 
-func (s *socketClient) observeOnce(ctx context.Context, versions []int32) observation {
+func (s *socketClient) observeOnce(ctx context.Context) observation {
 	o := observation{startedAt: time.Now()}
 	if o.report, o.providerFailure = s.fetchReport(ctx); o.providerFailure != nil {
 		return o
 	}
 	var timeout *fetchFailure
-	for _, before := range versions {
+	for _, before := range selectPlanVersions(o.report) {
 		entry := v1alpha1.NodeRetirement{BeforeVersion: before}
 		failure := timeout
 		if failure == nil {

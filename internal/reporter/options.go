@@ -31,9 +31,9 @@ type Options struct {
 	// Socket is the absolute path of the provider's report socket,
 	// server.reportSocketPath. Required; it need not exist yet.
 	Socket string
-	// Client reads and writes the KMSNodeReport and watches the plans. It must be uncached, and its
+	// Client reads and writes the KMSNodeReport. It must be uncached, and its
 	// scheme must include api/v1alpha1 and authentication/v1. Required.
-	Client client.WithWatch
+	Client client.Client
 	// APIServer configures access to the API server on this node. Nil disables scraping.
 	APIServer *rest.Config
 	// Interval is the maximum time between polls of the socket. Jitter shortens it by up to 20% to

@@ -1,67 +1,33 @@
 package reporter
 
 import (
-	"fmt"
 	"slices"
 	"testing"
 
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/types"
-	"k8s.io/client-go/tools/cache"
-
-	"github.com/baokms/baokms/api/v1alpha1"
+	"github.com/baokms/baokms/api/report"
 )
 
-// newRotationPlan returns a plan for provider. It uses a selector if names is empty, and has no
-// retirement if before is 0.
-func newRotationPlan(uid, provider string, before int32, names ...string) *v1alpha1.KMSRotationPlan {
-	p := &v1alpha1.KMSRotationPlan{ObjectMeta: metav1.ObjectMeta{Name: uid, UID: types.UID(uid), Generation: 1}}
-	p.Spec = v1alpha1.KMSRotationPlanSpec{ProviderName: provider, Nodes: v1alpha1.NodeSet{Names: names}}
-	if len(names) == 0 {
-		p.Spec.Nodes.Selector = &metav1.LabelSelector{MatchLabels: map[string]string{"a": "b"}}
-	}
-	if before > 0 {
-		p.Spec.Retirement = &v1alpha1.Retirement{BeforeVersion: before}
-	}
-	return p
-}
-
-func TestRequestedVersions(t *testing.T) {
-	buildExcessPlans := func() (all []*v1alpha1.KMSRotationPlan, newest []int32) {
-		for i := range int32(maxRetirementPlans + 3) {
-			all = append(all, newRotationPlan(fmt.Sprint(i), "p", 2+i, "cp-1"))
-			if i >= 3 {
-				newest = append(newest, 2+i)
-			}
-		}
-		return all, newest
-	}
-	tooMany, newest := buildExcessPlans()
+func TestSelectPlanVersions(t *testing.T) {
 	for _, c := range []struct {
-		name  string
-		plans []*v1alpha1.KMSRotationPlan
-		want  []int32
+		name                          string
+		oldest, active, minEncryption int
+		checkpoint                    report.CheckpointState
+		want                          []int32
 	}{
-		{"none", nil, nil},
-		{"node listed", []*v1alpha1.KMSRotationPlan{newRotationPlan("a", "p", 3, "cp-1", "cp-2")}, []int32{3}},
-		{"node not listed", []*v1alpha1.KMSRotationPlan{newRotationPlan("a", "p", 3, "cp-2")}, nil},
-		{"selector", []*v1alpha1.KMSRotationPlan{newRotationPlan("a", "p", 4)}, []int32{4}},
-		{"without retirement", []*v1alpha1.KMSRotationPlan{newRotationPlan("a", "p", 0, "cp-1")}, nil},
-		{"sorted and deduplicated", []*v1alpha1.KMSRotationPlan{
-			newRotationPlan("a", "p", 5, "cp-1"), newRotationPlan("b", "p", 3), newRotationPlan("c", "p", 5),
-			newRotationPlan("d", "p", 4, "cp-1")}, []int32{3, 4, 5}},
-		{"too many", tooMany, newest},
+		{"never rotated", 1, 1, 0, report.CheckpointConfirmed, nil},
+		{"rotated twice", 1, 3, 3, report.CheckpointConfirmed, []int32{2, 3}},
+		{"minimum above the active version", 2, 3, 4, report.CheckpointConfirmed, []int32{3}},
+		{"memory mode", 1, 3, 3, report.CheckpointNone, nil},
+		{"many versions", 1, 99, 50, report.CheckpointConfirmed, []int32{2, 3, 4, 5, 6, 7, 8, 9, 50, 92, 93, 94, 95, 96, 97, 98, 99}},
 	} {
-		t.Run(c.name, func(t *testing.T) {
-			p := planWatcher{informer: cache.NewSharedIndexInformer(nil, &v1alpha1.KMSRotationPlan{}, 0, nil)}
-			for _, plan := range c.plans {
-				if err := p.informer.GetStore().Add(plan); err != nil {
-					t.Fatal(err)
-				}
-			}
-			if got, synced := p.requestedVersions("cp-1"); !slices.Equal(got, c.want) || synced {
-				t.Errorf("requestedVersions() = %v, %t; want %v, false", got, synced, c.want)
-			}
-		})
+		r := healthyReport(t)
+		r.Snapshots, r.ActiveKey.TransitVersion, r.Registry.Checkpoint = nil, c.active, c.checkpoint
+		r.Observations.Metadata.Seen.MinEncryptionVersion = c.minEncryption
+		for v := c.oldest; v < c.active; v++ {
+			r.Snapshots = append(r.Snapshots, report.Snapshot{Key: report.Key{TransitVersion: v}, State: report.SnapshotRetired})
+		}
+		if got := selectPlanVersions(r); !slices.Equal(got, c.want) {
+			t.Errorf("%s: got %v, want %v", c.name, got, c.want)
+		}
 	}
 }

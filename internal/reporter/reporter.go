@@ -25,8 +25,6 @@ type Reporter struct {
 	reports reportClient
 	// apiServerScraper is nil if scraping is disabled.
 	apiServer *apiServerScraper
-	// plansChanged signals that the requested retirement versions may have changed.
-	plansChanged chan struct{}
 	// syncErr points to the result of the last sync. Ready reads it concurrently.
 	syncErr atomic.Pointer[error]
 
@@ -39,8 +37,6 @@ type Reporter struct {
 	lastSent  v1alpha1.KMSNodeReportStatus
 	// heartbeat is the jittered time from lastWrite until the next write is due.
 	heartbeat time.Duration
-	// plans watches the plans of the observed object's provider. It is nil before the first load.
-	plans *planWatcher
 	// The most recently logged failures, used to suppress duplicates. They are zero while healthy.
 	loggedProviderFailure fetchFailure
 	loggedSyncError       string
@@ -54,10 +50,9 @@ func New(o Options) (*Reporter, error) {
 		return nil, err
 	}
 	r := &Reporter{
-		options:      o,
-		socket:       newSocketClient(o.Socket),
-		reports:      reportClient{o.Client, o.Node},
-		plansChanged: make(chan struct{}, 1),
+		options: o,
+		socket:  newSocketClient(o.Socket),
+		reports: reportClient{o.Client, o.Node},
 	}
 	if o.APIServer != nil {
 		var err error
@@ -73,11 +68,6 @@ func New(o Options) (*Reporter, error) {
 // manager.Runnable and must be called only once. Cancellation aborts a request in flight; the next
 // process reads the object to learn its outcome.
 func (r *Reporter) Start(ctx context.Context) error {
-	defer func() {
-		if r.plans != nil {
-			r.plans.stop()
-		}
-	}()
 	backoff := initialBackoff
 	for {
 		err := r.syncReport(ctx)
@@ -96,7 +86,6 @@ func (r *Reporter) Start(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-time.After(wait):
-		case <-r.plansChanged:
 		}
 	}
 }
@@ -126,14 +115,13 @@ func (r *Reporter) syncOnce(ctx context.Context) error {
 	if err := r.ensureReport(ctx); err != nil {
 		return err
 	}
-	requested := r.requestedVersions()
 	var metrics *v1alpha1.APIServerReport
 	var scrapeFailure *fetchFailure
 	if r.apiServer != nil {
 		// Scrape first, so that the provider's report includes every key that the API server uses.
 		metrics, scrapeFailure = r.apiServer.scrape(ctx)
 	}
-	o := r.socket.observe(ctx, requested)
+	o := r.socket.observe(ctx)
 	o.apiServer, o.scrapeFailure = metrics, scrapeFailure
 	if ctx.Err() != nil {
 		return ctx.Err()
@@ -143,7 +131,7 @@ func (r *Reporter) syncOnce(ctx context.Context) error {
 		// The provider name changed, so a different KMSNodeReport must be loaded.
 		return errConflict
 	}
-	next := buildStatus(r.observed, o, requested)
+	next := buildStatus(r.observed, o)
 	if !hasSameContent(r.lastSent, next) || time.Since(r.lastWrite) >= r.heartbeat {
 		if err := r.writeStatus(ctx, next); err != nil {
 			return err
@@ -168,7 +156,7 @@ func (r *Reporter) ensureReport(ctx context.Context) error {
 			r.logReachability(failure)
 			return fmt.Errorf("%w: %s", errReportUnidentified, failure.message)
 		}
-		r.adoptReport(ctx, found)
+		r.adoptReport(found)
 		return nil
 	}
 	provider := nodeReport.Provider.Name
@@ -181,35 +169,19 @@ func (r *Reporter) ensureReport(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	r.adoptReport(ctx, found)
+	r.adoptReport(found)
 	return nil
 }
 
-// adoptReport caches o and watches the plans of its provider. An observedAt within the last
-// heartbeat period is treated as the time of the last write, so that a restart causes no extra
-// write.
-func (r *Reporter) adoptReport(ctx context.Context, o *v1alpha1.KMSNodeReport) {
+// adoptReport caches o. An observedAt within the last heartbeat period is treated as the time of
+// the last write, so that a restart causes no extra write.
+func (r *Reporter) adoptReport(o *v1alpha1.KMSNodeReport) {
 	r.observed, r.lastSent, r.lastWrite = o, o.Status, time.Time{}
 	r.heartbeat = subtractJitter(r.options.Heartbeat, 10)
 	if at := o.Status.ObservedAt; at != nil {
 		if age := time.Since(at.Time); age >= 0 && age < r.options.Heartbeat {
 			r.lastWrite = time.Now().Add(-age)
 		}
-	}
-	if r.plans != nil {
-		if r.plans.provider == o.Spec.ProviderName {
-			return
-		}
-		r.plans.stop()
-	}
-	r.plans = watchPlans(ctx, r.options.Client, o.Spec.ProviderName, r.options.Node, r.triggerSync, r.options.Logger)
-}
-
-// triggerSync wakes the sync loop without blocking.
-func (r *Reporter) triggerSync() {
-	select {
-	case r.plansChanged <- struct{}{}:
-	default:
 	}
 }
 
@@ -226,20 +198,6 @@ func (r *Reporter) writeStatus(ctx context.Context, next v1alpha1.KMSNodeReportS
 	r.heartbeat = subtractJitter(r.options.Heartbeat, 10)
 	r.options.Logger.Debug("report.written", "resource_version", written.ResourceVersion)
 	return nil
-}
-
-// requestedVersions returns the versions that need a retirement plan. Until the plan cache has
-// synced, it returns the versions already present in the status.
-func (r *Reporter) requestedVersions() []int32 {
-	versions, synced := r.plans.requestedVersions(r.options.Node)
-	if synced {
-		return versions
-	}
-	versions = nil
-	for _, p := range r.observed.Status.RetirementPlans {
-		versions = append(versions, p.BeforeVersion)
-	}
-	return versions
 }
 
 // nextSyncDelay returns the jittered interval, or the time until the next heartbeat if that is

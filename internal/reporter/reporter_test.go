@@ -9,7 +9,6 @@ import (
 	"time"
 
 	authenticationv1 "k8s.io/api/authentication/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/baokms/baokms/api/report"
@@ -135,24 +134,19 @@ func TestReportIsCreatedOnceProviderResponds(t *testing.T) {
 	})
 }
 
-// Each provider has its own report, which contains only the plans for that provider.
+// Each provider has its own report.
 func TestProviderNameChange(t *testing.T) {
 	runScenario(t, func(t *testing.T, f *fixture) {
-		for _, p := range []*v1alpha1.KMSRotationPlan{newRotationPlan("a", providerName, 3, node), newRotationPlan("b", "other", 5, node)} {
-			if err := f.client.Create(context.Background(), p); err != nil {
-				t.Fatal(err)
-			}
-		}
 		f.start()
 		first := f.getReport()
 		f.provider.updateReport(func(r *report.NodeReport) { r.Provider.Name, r.Registry.Generation = "other", 99 })
 		f.advanceTime(DefaultInterval)
 		f.advanceTime(time.Second)
-		if o := f.getReport(); o.ResourceVersion != first.ResourceVersion || o.Status.RetirementPlans[0].BeforeVersion != 3 {
+		if o := f.getReport(); o.ResourceVersion != first.ResourceVersion {
 			t.Errorf("the first provider's report changed: %+v", o)
 		}
 		o := f.getReportFor("other")
-		if p := o.Status.RetirementPlans; o.Status.Report.Registry.Generation != 99 || len(p) != 1 || p[0].BeforeVersion != 5 {
+		if o.Status.Report.Registry.Generation != 99 {
 			t.Errorf("unexpected report for the second provider: %+v", o)
 		}
 	})
@@ -202,82 +196,32 @@ func TestRestartWithoutProvider(t *testing.T) {
 	}
 }
 
-// Entries are added and removed as soon as a plan changes. A status update does not trigger a poll.
-func TestRetirementPlansFollowRotationPlans(t *testing.T) {
+func TestRetirementPlansFollowRegistry(t *testing.T) {
 	runScenario(t, func(t *testing.T, f *fixture) {
+		assertPlans := func(want ...int) {
+			t.Helper()
+			f.advanceTime(DefaultInterval)
+			var got []int
+			for _, entry := range f.getReport().Status.RetirementPlans {
+				got = append(got, entry.Plan.BeforeVersion)
+			}
+			if !slices.Equal(got, want) {
+				t.Errorf("reported plans = %v, want %v", got, want)
+			}
+		}
 		f.start()
-		ctx := context.Background()
-		versions := func() (all []int32) {
-			t.Helper()
-			for _, p := range f.getReport().Status.RetirementPlans {
-				if p.Problem != nil || p.Plan.BeforeVersion != int(p.BeforeVersion) {
-					t.Errorf("unexpected entry: %+v", p)
-				}
-				all = append(all, p.BeforeVersion)
-			}
-			return all
-		}
-		step := func(description string, err error, want ...int32) {
-			t.Helper()
-			if err != nil {
-				t.Fatalf("%s: %v", description, err)
-			}
-			f.advanceTime(time.Second)
-			if got := versions(); !slices.Equal(got, want) {
-				t.Errorf("%s: reported versions = %v, want %v", description, got, want)
-			}
-		}
-		plan := newRotationPlan("a", "openbao-kms-workload-a", 3, node)
-		step("create plan", f.client.Create(ctx, plan), 3)
-		step("create plan with selector", f.client.Create(ctx, newRotationPlan("c", "openbao-kms-workload-a", 2)), 2, 3)
-		plan.Spec.Retirement.BeforeVersion, plan.Generation = 5, 2
-		step("update spec", f.client.Update(ctx, plan), 2, 5)
-		polls := f.provider.requestCount("/v1/report")
-		plan.Status.Phase = v1alpha1.Settling
-		step("update status", f.client.Status().Update(ctx, plan), 2, 5)
-		if n := f.provider.requestCount("/v1/report") - polls; n != 0 {
-			t.Errorf("a plan status update triggered %d polls, want 0", n)
-		}
-		step("delete plan", f.client.Delete(ctx, plan), 2)
+		assertPlans(3)
+		f.provider.updateReport(restoreFirstVersion)
+		assertPlans(2, 3)
 		f.provider.stop()
-		f.advanceTime(DefaultInterval)
-		if err := f.client.Create(ctx, newRotationPlan("d", "openbao-kms-workload-a", 7, node)); err != nil {
-			t.Fatal(err)
-		}
-		f.advanceTime(time.Second)
-		o := f.requireCondition(metav1.ConditionFalse, "SocketMissing")
-		if p := o.Status.RetirementPlans; len(p) != 2 || p[0].Plan == nil ||
-			p[1].BeforeVersion != 7 || p[1].Problem.Reason != "provider_unreachable" {
-			t.Errorf("unexpected retirement plans during the outage: %+v", p)
-		}
+		assertPlans(2, 3)
+		f.provider.updateReport(func(r *report.NodeReport) {
+			r.Snapshots[0].State, r.Snapshots[1].State = report.SnapshotRemoved, report.SnapshotRemoved
+		})
+		f.provider.start(t)
+		assertPlans()
 	})
 }
 
-// While plans cannot be listed, the reporter keeps refreshing the previously reported versions and
-// logs the failure once.
-func TestPlanListFailure(t *testing.T) {
-	runScenario(t, func(t *testing.T, f *fixture) {
-		if err := f.client.Create(context.Background(), newRotationPlan("a", "openbao-kms-workload-a", 3, node)); err != nil {
-			t.Fatal(err)
-		}
-		f.start()
-		f.stop()
-		f.setHooks(func(verb string) error {
-			if verb == "list" {
-				return apierrors.NewForbidden(v1alpha1.GroupVersion.WithResource("kmsrotationplans").GroupResource(), "", errors.New("denied"))
-			}
-			return nil
-		}, nil)
-		f.start()
-		f.provider.updateReport(func(r *report.NodeReport) { r.Registry.Generation = 8 })
-		f.advanceTime(10 * time.Minute)
-		o := f.requireCondition(metav1.ConditionTrue, "Responding")
-		if p := o.Status.RetirementPlans; len(p) != 1 || p[0].BeforeVersion != 3 || p[0].Plan.NextGeneration != 8 {
-			t.Errorf("retirement plans = %+v, want one refreshed entry for version 3", p)
-		}
-		f.assertLogCount("msg=plans.unavailable", 1)
-		f.setHooks(nil, nil)
-		f.advanceTime(2 * time.Minute)
-		f.assertLogCount("msg=plans.available", 1)
-	})
-}
+// restoreFirstVersion gives the healthy report two possible retirements.
+func restoreFirstVersion(r *report.NodeReport) { r.Snapshots[0].State = report.SnapshotRetired }

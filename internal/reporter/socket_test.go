@@ -153,8 +153,8 @@ func TestObserveRetriesWhenRegistryChanges(t *testing.T) {
 				defer p.mu.Unlock()
 				writeJSON(w, http.StatusOK, newRetirementPlan(p.nodeReport, before))
 			}
-			o := newSocketClient(p.path).observe(t.Context(), []int32{2})
-			if o.providerFailure != nil || len(o.plans) != 1 || o.plans[0].BeforeVersion != 2 {
+			o := newSocketClient(p.path).observe(t.Context())
+			if o.providerFailure != nil || len(o.plans) != 1 || o.plans[0].BeforeVersion != 3 {
 				t.Fatalf("unexpected observation: %+v", o)
 			}
 			if n := p.requestCount("/v1/report"); n != c.reports {
@@ -194,7 +194,8 @@ func TestObservedAt(t *testing.T) {
 			defer p.mu.Unlock()
 			writeJSON(w, http.StatusOK, newRetirementPlan(p.nodeReport, before))
 		}
-		o := newSocketClient(p.path).observe(t.Context(), []int32{2, 3})
+		p.updateReport(restoreFirstVersion)
+		o := newSocketClient(p.path).observe(t.Context())
 		last := len(received) - 1
 		if o.providerFailure != nil || len(o.plans) != 2 || last != changes+1 {
 			t.Fatalf("unexpected observation %+v after %d reports", o, last)
@@ -235,7 +236,8 @@ func TestPlanFailureAffectsOnlyItsEntry(t *testing.T) {
 			if c.name != "stalled" {
 				s.timeout = time.Minute
 			}
-			o := s.observe(t.Context(), []int32{2, 3})
+			p.updateReport(restoreFirstVersion)
+			o := s.observe(t.Context())
 			if o.providerFailure != nil || o.report == nil || len(o.plans) != 2 {
 				t.Fatalf("unexpected observation: %+v", o)
 			}

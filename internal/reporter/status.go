@@ -1,8 +1,6 @@
 package reporter
 
 import (
-	"slices"
-
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
@@ -11,13 +9,13 @@ import (
 
 // buildStatus computes the next status from an observation (see docs/design/manager.md). While the
 // provider is unreachable, the previous report, observedAt and retirement plans are preserved.
-func buildStatus(old *v1alpha1.KMSNodeReport, o observation, requested []int32) v1alpha1.KMSNodeReportStatus {
+func buildStatus(old *v1alpha1.KMSNodeReport, o observation) v1alpha1.KMSNodeReportStatus {
 	failure := o.providerFailure
 	next := v1alpha1.KMSNodeReportStatus{APIServer: o.apiServer, Conditions: buildConditions(old, o)}
 	if failure != nil {
 		next.ObservedAt = old.Status.ObservedAt
 		next.Report = old.Status.Report
-		next.RetirementPlans = retainPlans(old.Status.RetirementPlans, requested, failure)
+		next.RetirementPlans = old.Status.RetirementPlans
 		return next
 	}
 	at := metav1.NewTime(o.startedAt).Rfc3339Copy()
@@ -25,22 +23,6 @@ func buildStatus(old *v1alpha1.KMSNodeReport, o observation, requested []int32) 
 	next.Report = o.report
 	next.RetirementPlans = o.plans
 	return next
-}
-
-// retainPlans returns the previous entry for each requested version, or a problem entry if there is
-// none.
-func retainPlans(old []v1alpha1.NodeRetirement, requested []int32, failure *fetchFailure) []v1alpha1.NodeRetirement {
-	var kept []v1alpha1.NodeRetirement
-	for _, before := range requested {
-		i := slices.IndexFunc(old, func(p v1alpha1.NodeRetirement) bool { return p.BeforeVersion == before })
-		if i >= 0 {
-			kept = append(kept, old[i])
-			continue
-		}
-		kept = append(kept, newProblemEntry(before, problemProviderUnreachable,
-			"the provider is unreachable: "+failure.reason, "see the report's "+v1alpha1.ConditionProviderReachable+" condition"))
-	}
-	return kept
 }
 
 // buildConditions returns the reporter's conditions. APIServerReadable requires scraping to be

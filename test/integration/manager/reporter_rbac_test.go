@@ -47,9 +47,6 @@ func TestReporterRBACIsMinimal(t *testing.T) {
 	}
 	slices.Sort(granted)
 	provider, node := uniqueName(t, "provider"), uniqueName(t, "cp-1")
-	createObject(t, &v1alpha1.KMSRotationPlan{ObjectMeta: metav1.ObjectMeta{Name: uniqueName(t, "plan")},
-		Spec: v1alpha1.KMSRotationPlanSpec{ProviderName: provider, Nodes: v1alpha1.NodeSet{Names: []string{node}},
-			Retirement: &v1alpha1.Retirement{BeforeVersion: 2}}})
 	rec := &requestRecorder{}
 	s := newReportSocket(t, provider)
 	s.stop() // Without a provider, the reporter looks up its existing report.
@@ -81,7 +78,7 @@ func TestReporterForbiddenRequests(t *testing.T) {
 	c := newClient(t, newReporterConfig(t, node))
 	own := createObject(t, emptyReport(node, "p"))
 	plan := createObject(t, &v1alpha1.KMSRotationPlan{ObjectMeta: metav1.ObjectMeta{Name: uniqueName(t, "plan")},
-		Spec: v1alpha1.KMSRotationPlanSpec{ProviderName: "p", Nodes: v1alpha1.NodeSet{Names: []string{node}}}})
+		Spec: v1alpha1.KMSRotationPlanSpec{ProviderName: "p"}})
 	merge := client.RawPatch("application/merge-patch+json", []byte(`{"metadata":{"labels":{"a":"b"}}}`))
 	ctx := t.Context()
 	for description, err := range map[string]error{

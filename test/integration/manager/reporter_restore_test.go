@@ -58,19 +58,15 @@ func TestReporterReplacesRestoredStatus(t *testing.T) {
 	}
 	createObject(t, emptyReport(node, provider))
 	restore()
-	plan := createObject(t, &v1alpha1.KMSRotationPlan{
-		ObjectMeta: metav1.ObjectMeta{Name: uniqueName(t, "plan")},
-		Spec: v1alpha1.KMSRotationPlanSpec{ProviderName: provider, Nodes: v1alpha1.NodeSet{Names: []string{node}},
-			Retirement: &v1alpha1.Retirement{BeforeVersion: 3}},
-	})
-	r := runReporter(t, node, newReportSocket(t, provider), newReporterConfig(t, node))
+	socket := newReportSocket(t, provider)
+	r := runReporter(t, node, socket, newReporterConfig(t, node))
 	waitForCurrentStatus(3)
 	// Repeat the restore while the reporter is running.
 	restore()
 	waitForCurrentStatus(3)
-	if err := env.client.Delete(t.Context(), plan); err != nil {
-		t.Fatal(err)
-	}
+	socket.mu.Lock()
+	socket.nodeReport.Snapshots[1].State = report.SnapshotRemoved
+	socket.mu.Unlock()
 	waitForCurrentStatus()
 	restore()
 	waitForCurrentStatus()
