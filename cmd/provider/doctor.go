@@ -13,8 +13,9 @@ import (
 
 func (a *app) newDoctorCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "doctor",
-		Short: "Diagnose problems on this node and suggest fixes",
+		Use:     "doctor",
+		Aliases: []string{"verify-key"}, // a command of openbao-kubernetes-kms
+		Short:   "Diagnose problems on this node and suggest fixes",
 		Long: `doctor checks the configuration, connectivity to OpenBao, authentication and
 capabilities, the Transit key, this node's key registry, the socket and the
 running provider. If a check fails, the checks that depend on it are skipped.

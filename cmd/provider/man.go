@@ -21,8 +21,6 @@ var exitCodes = map[string][]int{
 	"init":             {cli.ExitRuntime},
 	"doctor":           {cli.ExitCheckFailed},
 	"probe":            {cli.ExitCheckFailed},
-	"verify-key":       {cli.ExitConfiguration, cli.ExitCheckFailed},
-	"rotation-plan":    {cli.ExitConfiguration, cli.ExitCheckFailed},
 	"verify-rotation":  {cli.ExitConfiguration, cli.ExitCheckFailed},
 	"retire-versions":  {cli.ExitConfiguration, cli.ExitCheckFailed, cli.ExitRuntime},
 	"restore-versions": {cli.ExitConfiguration, cli.ExitCheckFailed, cli.ExitRuntime},

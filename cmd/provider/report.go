@@ -36,12 +36,12 @@ func (a *app) configureReportCommand(cmd *cobra.Command, buildReport reportFunc)
 
 // runReport builds and prints a report.
 func (a *app) runReport(ctx context.Context, path string, format string, buildReport reportFunc) error {
-	r, err := buildReport(ctx, doctor.Options{
-		ConfigPath: config.Path(path, a.getenv),
-		Getenv:     a.getenv,
-		Build:      version.Get(),
-	})
+	r, err := buildReport(ctx, a.newDoctorOptions(path))
 	return a.handleResult(r, err, format)
+}
+
+func (a *app) newDoctorOptions(path string) doctor.Options {
+	return doctor.Options{ConfigPath: config.Path(path, a.getenv), Getenv: a.getenv, Build: version.Get()}
 }
 
 // handleResult prints r if it is not nil, and converts the outcome to an error with an exit code.

@@ -6,177 +6,120 @@ import (
 	"fmt"
 	"math"
 	"os"
-	"os/exec"
-	"os/signal"
 	"strconv"
 	"strings"
-	"syscall"
+	"time"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 
+	"github.com/baokms/baokms/api/retirement"
 	"github.com/baokms/baokms/internal/cli"
-	"github.com/baokms/baokms/internal/provider/cli/doctor"
 	"github.com/baokms/baokms/internal/provider/cli/output"
 	"github.com/baokms/baokms/internal/provider/cli/retire"
-	"github.com/baokms/baokms/internal/provider/registry"
+	"github.com/baokms/baokms/internal/text"
 )
 
-// applyFlags holds the flags that select between planning and applying a reviewed plan.
-type applyFlags struct {
-	apply    bool
-	restart  bool
-	dryRun   bool
-	reviewed retire.ReviewedPlan
-}
-
-// Flags that are valid only with --apply.
 const (
-	stateHashFlag     = "expected-state-hash"
-	nextStateHashFlag = "expected-next-state-hash"
-	restartFlag       = "restart"
-	dryRunFlag        = "dry-run"
+	beforeVersionFlag = "before-version"
+	// outputPlan is the --output format that --plan reads.
+	outputPlan = "plan"
 )
 
-func addApplyFlags(cmd *cobra.Command) *applyFlags {
-	f := new(applyFlags)
-	cmd.Flags().BoolVar(&f.apply, "apply", false, "apply the reviewed plan; the provider must be stopped")
-	cmd.Flags().BoolVar(&f.dryRun, dryRunFlag, false, "only check the reviewed plan, while the provider is running; requires --apply")
-	cmd.Flags().BoolVar(&f.restart, restartFlag, false,
-		"stop the provider, apply, restart it and wait until it is ready; requires --apply and root")
-	cmd.Flags().StringVar(&f.reviewed.StateHash, stateHashFlag, "", "`stateHash` of the reviewed plan; requires --apply")
-	cmd.Flags().StringVar(&f.reviewed.NextStateHash, nextStateHashFlag, "",
-		"`nextStateHash` of the reviewed plan, which the result must match; requires --apply")
-	return f
-}
-
-// addRestartSupport wraps cmd.RunE to implement --restart, which runs the same command without that
-// flag while the provider is stopped.
-func (a *app) addRestartSupport(cmd *cobra.Command, f *applyFlags) {
-	run := cmd.RunE
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if !f.restart || f.dryRun {
-			return run(cmd, args)
-		}
-		c, err := a.loadConfig(cmd.Flag("config").Value.String())
-		if err != nil {
-			return err
-		}
-		if c.State.InMemory() {
-			return run(cmd, args) // the report explains the procedure for memory mode
-		}
-		self, err := os.Executable()
-		if err != nil {
-			return cli.Exit(cli.ExitRuntime, fmt.Errorf("locating the current executable: %w", err))
-		}
-		childArgs := []string{cmd.Name()}
-		cmd.Flags().Visit(func(flag *pflag.Flag) {
-			if flag.Name != restartFlag {
-				childArgs = append(childArgs, "--"+flag.Name+"="+flag.Value.String())
-			}
-		})
-		// A dropped SSH connection must not leave the provider stopped.
-		signal.Ignore(syscall.SIGHUP, syscall.SIGPIPE)
-		n := retire.Node{Executable: self, Config: c, Manifest: c.Instance().ManifestPath(), Log: a.stderr}
-		err = n.Restart(cmd.Context(), childArgs, a.stdout, a.stderr)
-		code := cli.ExitRuntime
-		if exitErr := (*exec.ExitError)(nil); errors.As(err, &exitErr) && exitErr.Exited() {
-			code = exitErr.ExitCode()
-		}
-		return cli.Exit(code, err)
-	}
-}
-
-// validate rejects incomplete flag combinations and malformed hashes. An explicitly empty hash is
-// also rejected, because it would disable the comparison.
-func (f *applyFlags) validate(cmd *cobra.Command) error {
-	if f.apply && f.reviewed.StateHash == "" {
-		return cli.UsageError("--apply requires --expected-state-hash; run without --apply, review the plan and pass its stateHash")
-	}
-	f.reviewed.CallerRestarts = cmd.Flags().Changed(restartFlag)
-	if f.dryRun && !f.apply {
-		return cli.UsageError("--dry-run requires --apply; planning never makes changes")
-	}
-	if f.restart && !f.apply {
-		return cli.UsageError("--restart requires --apply; planning works while the provider is running")
-	}
-	for _, flag := range []struct{ name, hash string }{
-		{stateHashFlag, f.reviewed.StateHash}, {nextStateHashFlag, f.reviewed.NextStateHash},
-	} {
-		switch {
-		case !cmd.Flags().Changed(flag.name):
-		case !f.apply:
-			return cli.UsageError("--" + flag.name + " requires --apply; no changes were made")
-		case !registry.IsHash(flag.hash):
-			return cli.UsageError("--" + flag.name + ` must be "sha256:" followed by 64 lowercase hex digits; copy it from the plan`)
-		}
-	}
-	return nil
-}
-
-// planOrApply applies the reviewed plan with --apply, and computes a plan otherwise.
-func (f *applyFlags) planOrApply(ctx context.Context, o doctor.Options, request retire.Request) (*output.Report, error) {
-	if f.dryRun {
-		return retire.DryRun(ctx, o, request, f.reviewed), nil
-	}
-	if f.apply {
-		return retire.Apply(ctx, o, request, f.reviewed)
-	}
-	return retire.Plan(ctx, o, request), nil
-}
+const restartHelp = `As root, --apply first checks the plan while the provider is running. It then
+stops the provider, saves the change, restarts the provider even after a
+failure, and waits until it is ready. This works with the systemd unit and the
+static pod that init generates. As another user, or with --restart=false, you
+must stop and start the provider. An interrupted command can be repeated.`
 
 func (a *app) newRetireCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "retire-versions --before-version N",
+		Use:   "retire-versions",
 		Short: "Plan or apply the retirement of old key versions",
 		Long: `retire-versions marks old Transit key versions as removed on this node. The
 provider then stops decrypting with them and no longer requires them in OpenBao.
 The command does not modify OpenBao, other nodes or etcd.
 
-Without --apply, it only prints the plan. The plan depends on the registry and
-not on the current time, so its nextStateHash can be reviewed in advance.
+With --apply --plan, it applies the file that 'kubectl baokms retire' generated.
+It rejects a file that was edited, is stale or belongs to another cluster, and
+needs no access to Kubernetes. With state.mode memory, it only verifies that
+state.retiredBefore matches the file.
 
-With --apply and the plan's stateHash, it acquires the state lock, recomputes
-the plan and saves the result. The provider holds that lock and must be stopped.
-Also pass the plan's nextStateHash, so that only the reviewed result is saved
-and an interrupted command can be repeated until it succeeds.
+Without a manager, --before-version prints this node's plan. Save it as a file
+with --output plan, or apply it with --apply and --expected-state-hash.
 
-With --restart, which requires root, it first checks the plan as --dry-run does.
-It then stops the provider, applies the plan, restarts the provider even after a
-failure, and waits until it is ready. This works with the systemd unit and the
-static pod that init generates.
+` + restartHelp + `
 
 The command cannot determine whether an object or a backup still uses a version.
-Retire versions only with evidence that all objects were rewritten. Raise the
-key's minimum versions in OpenBao only when the plan is empty on every node.
-restore-versions reverses a retirement while OpenBao still has the version.`,
-		Example: `  runuser -u openbao-kms -- bao-kms-provider retire-versions --before-version 3
-  runuser -u openbao-kms -- bao-kms-provider retire-versions \
-    --before-version 3 --apply --expected-state-hash sha256:HASH \
-    --expected-next-state-hash sha256:HASH
+Raise min_decryption_version in OpenBao only after every node has applied the
+retirement. restore-versions reverses it while OpenBao still has the version.`,
+		Example: `  # As root: apply a reviewed file
+  bao-kms-provider retire-versions --apply --plan plan.yaml
 
-  # As root: stop the provider, apply the plan and restart the provider
-  bao-kms-provider retire-versions --before-version 3 --apply --restart \
-    --expected-state-hash sha256:HASH --expected-next-state-hash sha256:HASH`,
+  # Without a manager: generate the file for this node
+  runuser -u openbao-kms -- bao-kms-provider retire-versions \
+    --before-version 3 --backups CHG-1043 --output plan > plan.yaml`,
 		Args: cobra.NoArgs,
 	}
-	var before int
-	cmd.Flags().IntVar(&before, "before-version", 0, "lowest Transit key `version` to keep, at least 2 (required)")
-	flags := addApplyFlags(cmd)
-	a.configureReportCommand(cmd, func(ctx context.Context, o doctor.Options) (*output.Report, error) {
-		return flags.planOrApply(ctx, o, retire.Request{BeforeVersion: before})
-	})
-	a.addRestartSupport(cmd, flags)
-	cmd.PreRunE = func(cmd *cobra.Command, _ []string) error {
-		switch {
-		case !cmd.Flags().Changed("before-version"):
-			return missingFlagsError("--before-version")
-		case before < 2 || before > math.MaxInt32:
-			return cli.UsageError("--before-version must be between 2 and 2147483647")
+	format := cli.AddChoiceFlag(cmd, "output", "output format: text, json, or plan (a file for --plan)", cli.Text, cli.JSON, outputPlan)
+	o := addChangeFlags(cmd, format)
+	cmd.Flags().IntVar(&o.request.BeforeVersion, beforeVersionFlag, 0, "lowest Transit key `version` to keep, at least 2")
+	cmd.Flags().StringVar(&o.planPath, planFlag, "", "reviewed plan `file`, or - for standard input; requires --apply")
+	cli.RegisterCompletion(cmd, planFlag, cobra.ShellCompDirectiveDefault)
+	backups := cmd.Flags().String("backups", "", "`text` that states why no backup needs the old versions; for --output plan")
+	cmd.PreRunE = func(cmd *cobra.Command, _ []string) error { return validateRetireFlags(cmd, o, *backups) }
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if *format == outputPlan {
+			return a.writePlanFile(cmd.Context(), o, *backups)
 		}
-		return flags.validate(cmd)
+		return a.runChange(cmd, o)
 	}
 	return cmd
+}
+
+func validateRetireFlags(cmd *cobra.Command, o *changeOptions, backups string) error {
+	isSet, before := cmd.Flags().Changed, o.request.BeforeVersion
+	switch {
+	case isSet(planFlag) && (isSet(beforeVersionFlag) || isSet(stateHashFlag)):
+		return cli.UsageError("the file of --plan contains the version and the hashes; omit --before-version and --expected-state-hash")
+	case o.planPath == "" && !isSet(beforeVersionFlag):
+		return missingFlagsError("--plan or --before-version")
+	case o.planPath == "" && (before < 2 || before > math.MaxInt32):
+		return cli.UsageError("--before-version must be between 2 and 2147483647")
+	case *o.format != outputPlan && backups != "":
+		return cli.UsageError("--backups requires --output plan")
+	case *o.format == outputPlan && o.apply:
+		return cli.UsageError("--output plan cannot be combined with --apply")
+	case *o.format == outputPlan:
+		if err := retirement.ValidateBackups(backups); err != nil {
+			return cli.UsageError("--backups " + err.Error())
+		}
+	}
+	return o.validate(cmd)
+}
+
+// writePlanFile prints this node's plan file. The report goes to standard error, because standard
+// output is usually redirected.
+func (a *app) writePlanFile(ctx context.Context, o *changeOptions, backups string) error {
+	if _, err := a.loadConfig(*o.configPath); err != nil {
+		return err
+	}
+	r := retire.Plan(ctx, a.newDoctorOptions(*o.configPath), o.request)
+	r.Next = nil // The file's comments contain the next step.
+	if err := output.WriteText(a.stderr, r, text.Style{}); err != nil {
+		return err
+	}
+	if r.Change == nil {
+		return errCheckFailed
+	}
+	hostname, err := os.Hostname()
+	if err != nil {
+		return cli.Exit(cli.ExitRuntime, fmt.Errorf("reading the host name: %w", err))
+	}
+	file, err := retire.RenderFile(r, hostname, backups, time.Now())
+	if err == nil {
+		_, err = a.stdout.Write(file)
+	}
+	return err
 }
 
 func (a *app) newRestoreCommand() *cobra.Command {
@@ -188,38 +131,25 @@ node. Use it when an object or a backup still needs a retired version. OpenBao
 must still have the version, and the key's minimum versions must allow it. The
 command does not modify OpenBao.
 
-Without --apply, it only prints the plan.
+Without --apply, it only prints the plan and the command that applies it.
 
-With --apply and the plan's stateHash, it acquires the state lock, recomputes
-the plan and saves the result. The provider holds that lock and must be stopped.
-Also pass the plan's nextStateHash, so that only the reviewed result is saved
-and an interrupted command can be repeated until it succeeds.
-
-With --restart, which requires root, it checks the plan as --dry-run does, then
-stops the provider, applies the plan and restarts the provider.`,
+` + restartHelp,
 		Example: `  runuser -u openbao-kms -- bao-kms-provider restore-versions --versions 1,2
-  runuser -u openbao-kms -- bao-kms-provider restore-versions --versions 1,2 \
-    --apply --expected-state-hash sha256:HASH \
-    --expected-next-state-hash sha256:HASH
 
   # As root: stop the provider, apply the plan and restart the provider
-  bao-kms-provider restore-versions --versions 1,2 --apply --restart \
-    --expected-state-hash sha256:HASH --expected-next-state-hash sha256:HASH`,
+  bao-kms-provider restore-versions --versions 1,2 --apply \
+    --expected-state-hash sha256:HASH`,
 		Args: cobra.NoArgs,
 	}
-	var versions versionsFlag
-	cmd.Flags().Var(&versions, "versions", "removed Transit key versions to restore (required)")
-	flags := addApplyFlags(cmd)
-	a.configureReportCommand(cmd, func(ctx context.Context, o doctor.Options) (*output.Report, error) {
-		return flags.planOrApply(ctx, o, retire.Request{Versions: versions})
-	})
-	a.addRestartSupport(cmd, flags)
+	o := addChangeFlags(cmd, cli.AddOutputFlag(cmd))
+	cmd.Flags().Var((*versionsFlag)(&o.request.Versions), "versions", "removed Transit key versions to restore (required)")
 	cmd.PreRunE = func(cmd *cobra.Command, _ []string) error {
-		if len(versions) == 0 {
+		if len(o.request.Versions) == 0 {
 			return missingFlagsError("--versions")
 		}
-		return flags.validate(cmd)
+		return o.validate(cmd)
 	}
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return a.runChange(cmd, o) }
 	return cmd
 }
 

@@ -8,19 +8,16 @@ import (
 	"github.com/baokms/baokms/internal/testutil/goldentest"
 )
 
-// --apply requires well-formed hashes from a reviewed plan, and the hashes require --apply.
+// --apply requires a well-formed hash from a reviewed plan, and the hash requires --apply.
 func TestApplyFlags(t *testing.T) {
 	hash := "sha256:" + strings.Repeat("0a", 32)
 	for name, args := range map[string][]string{
-		"missing hash":            {"--apply"},
-		"only next hash":          {"--apply", "--expected-next-state-hash", hash},
-		"empty hash":              {"--apply", "--expected-state-hash", ""},
-		"empty next hash":         {"--apply", "--expected-state-hash", hash, "--expected-next-state-hash", ""},
-		"short hash":              {"--apply", "--expected-state-hash", "sha256:0a"},
-		"uppercase hash":          {"--apply", "--expected-state-hash", strings.ToUpper(hash)},
-		"hash without prefix":     {"--apply", "--expected-state-hash", hash, "--expected-next-state-hash", hash[7:]},
-		"hash without apply":      {"--expected-state-hash", hash},
-		"next hash without apply": {"--expected-next-state-hash", hash},
+		"missing hash":        {"--apply"},
+		"empty hash":          {"--apply", "--expected-state-hash", ""},
+		"short hash":          {"--apply", "--expected-state-hash", "sha256:0a"},
+		"uppercase hash":      {"--apply", "--expected-state-hash", strings.ToUpper(hash)},
+		"hash without prefix": {"--apply", "--expected-state-hash", hash[7:]},
+		"hash without apply":  {"--expected-state-hash", hash},
 	} {
 		for _, command := range [][]string{{"retire-versions", "--before-version", "2"}, {"restore-versions", "--versions", "1"}} {
 			name := command[0] + ", " + name
@@ -28,11 +25,24 @@ func TestApplyFlags(t *testing.T) {
 		}
 	}
 
-	// With two valid hashes, the command proceeds and fails on the missing configuration.
+	// With a valid hash, the command proceeds and fails on the missing configuration.
 	got := execute(t, nil, "retire-versions", "--before-version", "2", "--apply", "--expected-state-hash", hash,
-		"--expected-next-state-hash", hash,
 		"--config", t.TempDir()+"/none.yaml")
 	if got.code != cli.ExitConfiguration {
 		t.Errorf("exit code %d, stderr %q; want a configuration error", got.code, got.stderr)
+	}
+}
+
+func TestPlanFileFlags(t *testing.T) {
+	for _, flags := range []string{
+		"--plan plan.yaml",
+		"--apply --plan=",
+		"--apply --plan plan.yaml --before-version 2",
+		"--apply --plan plan.yaml --output plan",
+		"--before-version 2 --output plan",
+		"--before-version 2 --backups CHG-1",
+	} {
+		got := execute(t, nil, strings.Fields("retire-versions "+flags)...)
+		goldentest.CheckEntry(t, flags, checkFailure(t, flags, got, cli.ExitUsage))
 	}
 }

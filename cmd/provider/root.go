@@ -40,7 +40,7 @@ failed, 5 runtime failure.`,
 			}},
 		{"Server Commands:", []*cobra.Command{a.newServeCommand()}},
 		{"Key Rotation Commands:", []*cobra.Command{
-			a.newVerifyKeyCommand(), a.newRotationPlanCommand(), a.newVerifyRotationCommand(), a.newRetireCommand(), a.newRestoreCommand(),
+			a.newVerifyRotationCommand(), a.newRetireCommand(), a.newRestoreCommand(),
 		}},
 	} {
 		root.AddGroup(&cobra.Group{ID: g.title, Title: g.title})

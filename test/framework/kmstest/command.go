@@ -77,9 +77,9 @@ func PlanChange(t *testing.T, p *framework.Provider, args ...string) *output.Cha
 	return c
 }
 
-// ApplyArgs appends the flags that apply plan to args.
+// ApplyArgs appends the flags that apply plan while the caller keeps the provider stopped.
 func ApplyArgs(plan *output.Change, args ...string) []string {
-	return append(args, "--apply", "--expected-state-hash", plan.StateHash, "--expected-next-state-hash", plan.NextStateHash)
+	return append(args, "--apply", "--expected-state-hash", plan.StateHash, "--restart=false")
 }
 
 // ApplyChange stops the provider, applies plan, verifies the resulting state and restarts the

@@ -94,13 +94,13 @@ func TestRestartStaticPodAsRoot(t *testing.T) {
 	must(t, <-kubeletErr)
 }
 
-// newRestartCommand returns a command that runs args with --restart, and the directory of a fake
+// newRestartCommand returns a command that runs args, and the directory of a fake
 // systemctl. The fake runs script in that directory, creates a file named after the verb and fails.
 func (s *retirementFixture) newRestartCommand(t *testing.T, script string, args []string) (*exec.Cmd, string) {
 	t.Helper()
 	dir := testenv.Dir(t)
 	must(t, os.WriteFile(filepath.Join(dir, "systemctl"), []byte("#!/bin/sh\n"+script+"\n: >$1\nexit 1\n"), 0o700))
-	cmd := exec.CommandContext(t.Context(), s.provider.Binary(), append(args, "--restart", "--config", s.provider.Files.Config)...)
+	cmd := exec.CommandContext(t.Context(), s.provider.Binary(), append(args, "--config", s.provider.Files.Config)...)
 	cmd.Dir, cmd.Env = dir, append(os.Environ(), "PATH="+dir+":"+os.Getenv("PATH"))
 	return cmd, dir
 }
@@ -112,7 +112,7 @@ func TestRestartValidatesBeforeStoppingAsRoot(t *testing.T) {
 	must(t, s.provider.Start(t.Context()))
 	assertRejected := func(reason string, extraArgs ...string) {
 		t.Helper()
-		cmd, dir := s.newRestartCommand(t, "", append(s.args, extraArgs...))
+		cmd, dir := s.newRestartCommand(t, "", append(append(s.args, "--restart"), extraArgs...))
 		if out, _ := cmd.CombinedOutput(); cmd.ProcessState.ExitCode() != 4 || !strings.Contains(string(out), reason) {
 			t.Errorf("exit code %d, want 4 and %s:\n%s", cmd.ProcessState.ExitCode(), reason, out)
 		}
@@ -122,7 +122,6 @@ func TestRestartValidatesBeforeStoppingAsRoot(t *testing.T) {
 	}
 	wrongHash := "sha256:" + strings.Repeat("0", 64)
 	assertRejected("plan_stale", "--expected-state-hash", wrongHash)
-	assertRejected("plan_differs", "--expected-next-state-hash", wrongHash)
 	must(t, os.WriteFile(s.provider.Files.JWT, []byte("not a JWT"), 0o600))
 	assertRejected("credential_unusable")
 }
@@ -134,7 +133,7 @@ func TestRestartSurvivesSignalsAsRoot(t *testing.T) {
 	s := newRetirementFixture(t)
 	const script = `until [ -e closed ]; do sleep 0.01; done
 for signal in HUP TERM TERM INT TERM; do kill -$signal $PPID; sleep 0.05; done`
-	cmd, dir := s.newRestartCommand(t, script, s.args)
+	cmd, dir := s.newRestartCommand(t, script, append(s.args, "--restart"))
 	terminal, err := cmd.StderrPipe()
 	must(t, err)
 	must(t, cmd.Start())

@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	kmsapi "k8s.io/kms/apis/v2"
+
 	"github.com/baokms/baokms/internal/provider/cli/output"
 	"github.com/baokms/baokms/test/framework"
 	"github.com/baokms/baokms/test/framework/kmstest"
@@ -23,12 +25,15 @@ type retirementFixture struct {
 	before   stateFiles
 	plan     *output.Change
 	args     []string
+	bao      *framework.OpenBao
+	oldSeed  *kmsapi.DecryptRequest // encrypted with version 1
 }
 
 func newRetirementFixture(t *testing.T) *retirementFixture {
 	t.Helper()
 	bao := kmstest.StartOpenBao(t)
 	p := testenv.Provider(t, bao, framework.ProviderConfig{Fields: immediatePromotion})
+	oldSeed := kmstest.EncryptSeed(t, p)
 	if _, err := bao.Rotate(t.Context(), bao.Key()); err != nil {
 		t.Fatal(err)
 	}
@@ -37,7 +42,8 @@ func newRetirementFixture(t *testing.T) *retirementFixture {
 		t.Fatal(err)
 	}
 	plan := kmstest.PlanChange(t, p, "retire-versions", "--before-version", "2")
-	return &retirementFixture{t, p, readStateFiles(t, p), plan, kmstest.ApplyArgs(plan, "retire-versions", "--before-version", "2")}
+	return &retirementFixture{t, p, readStateFiles(t, p), plan, kmstest.ApplyArgs(plan, "retire-versions", "--before-version", "2"),
+		bao, oldSeed}
 }
 
 // TestConcurrentRetirements applies the same plan twice in parallel. Exactly one command saves the
@@ -81,7 +87,7 @@ func TestConcurrentRetirements(t *testing.T) {
 
 // TestRetirementCrashRecovery kills retire-versions --apply at random times. The registry must be
 // either the old or the planned one, the provider must start with it, and repeating the command
-// with the same hashes must succeed.
+// with the same hash must succeed.
 func TestRetirementCrashRecovery(t *testing.T) {
 	t.Parallel()
 	const kills = 24

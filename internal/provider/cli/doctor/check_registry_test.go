@@ -79,7 +79,7 @@ func TestChecksWithInMemoryState(t *testing.T) {
 	s.running.keyID = olderKeyID // A rotation is in progress.
 	wantPass("version 2").assert(t, statusConsistency, checkConsistency(t.Context(), s.checkEnv))
 
-	r := s.buildRotationReport(t.Context(), stubResults(planChecks))
+	r := s.buildRotationReport(t.Context(), stubResults(allChecks))
 	if r.Registry != nil || r.Rotation.ActiveVersion != 2 || !r.Transit.Versions[0].Known {
 		t.Errorf("got %+v, %+v, %+v; want no registry section, version 2 active and version 1 known", r.Registry, r.Rotation, r.Transit)
 	}

@@ -70,7 +70,7 @@ const (
 )
 
 // diagnoseNotRunning returns the result when no provider is listening. This is not a failure before
-// the first start, or for rotation-plan and verify-rotation, which report it separately.
+// the first start, or for verify-rotation, which reports it separately.
 func (e *checkEnv) diagnoseNotRunning(detail string) output.Check {
 	message := "no provider is listening on server.socketPath (" + detail + "): the provider is stopped or still starting"
 	if !e.requireProvider {

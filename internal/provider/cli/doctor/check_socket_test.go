@@ -27,7 +27,7 @@ func TestSocketKMSWithStoppedProvider(t *testing.T) {
 				"systemctl start bao-kms-provider", "journalctl -u bao-kms-provider", "crictl")},
 		{"with state", []string{""}, "", true, wantFail("provider_not_running")},
 		{"with a checkpoint", []string{".checkpoint"}, "", true, wantFail("provider_not_running")},
-		{"rotation-plan", []string{""}, "", false, wantSkip("server.socketPath")},
+		{"verify-rotation", []string{""}, "", false, wantSkip("server.socketPath")},
 	} {
 		e := newStateEnv(t, c.files...)
 		e.config.Server.SocketPath = filepath.Join(t.TempDir(), "kms.sock")

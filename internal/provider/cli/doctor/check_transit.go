@@ -18,9 +18,6 @@ import (
 	"github.com/baokms/baokms/internal/provider/transit"
 )
 
-// reasonAutoRotate means that automatic rotation is enabled on the key.
-const reasonAutoRotate = "auto_rotate_enabled"
-
 // reasonEndpointUnverified means that a server could not prove that it has the Transit key.
 const reasonEndpointUnverified = "endpoint_unverified"
 
@@ -83,8 +80,7 @@ func (e *checkEnv) chooseRemedy(v transit.ProfileViolation) string {
 	return "no encrypted data is lost: keep the key, set migration.allowExportableKey and migrate to a new key (docs/migrate-key.md); " + caution
 }
 
-// checkProfile validates the key's settings. It also warns about migration.allowExportableKey, or
-// else about automatic rotation, which is safe for the data but happens unsupervised.
+// checkProfile validates the key's settings. It also warns about migration.allowExportableKey.
 func checkProfile(_ context.Context, e *checkEnv) output.Check {
 	var findings, steps []string
 	byFix := map[string][]string{}
@@ -100,17 +96,12 @@ func checkProfile(_ context.Context, e *checkEnv) output.Check {
 		warning := status.ExportableKeyProblem()
 		return newWarning(warning.Code, warning.Summary, warning.NextStep)
 	}
-	const noAutoRotation = "set auto_rotate_period to 0 in the key's configuration, and rotate manually while monitoring the nodes"
-	if p := e.key.AutoRotatePeriod; p != 0 {
-		findings = append(findings, fmt.Sprintf("auto_rotate_period is %s, so OpenBao rotates the key automatically", config.Duration(p)))
-		if len(steps) == 0 {
-			return newWarning(reasonAutoRotate, findings[0], noAutoRotation)
-		}
-		steps = append(steps, noAutoRotation)
-		byFix[noAutoRotation] = []string{"auto_rotate_period"}
-	}
 	switch len(steps) {
 	case 0:
+		if period := e.key.AutoRotatePeriod; period != 0 {
+			return output.Check{Message: fmt.Sprintf("OpenBao rotates the key every %s; each new version needs an OpenBao backup "+
+				"before rotation.activationDelay ends", config.Duration(period))}
+		}
 		return output.Check{}
 	case 1:
 		return newFailure(string(status.ProfileInvalid), strings.Join(findings, "; "), steps[0])

@@ -31,7 +31,7 @@ func TestCheckProfile(t *testing.T) {
 		{"valid", func(*transit.Key) {}, passing},
 		{"soft-deleted", func(k *transit.Key) { k.SoftDeleted = true }, wantFail("profile_invalid", "soft_deleted")},
 		{"unknown type", func(k *transit.Key) { k.Type = testSecret }, wantFail("profile_invalid", "aes256-gcm96")},
-		{"automatic rotation", func(k *transit.Key) { k.AutoRotatePeriod = 24 * time.Hour }, wantWarn("auto_rotate_enabled", "24h")},
+		{"automatic rotation", func(k *transit.Key) { k.AutoRotatePeriod = 24 * time.Hour }, passing},
 		{"same remedy", func(k *transit.Key) { k.ConvergentEncryption, k.Derived = true, true }, wantFail("profile_invalid")},
 		{"different remedies", func(k *transit.Key) {
 			k.Exportable, k.AllowPlaintextBackup, k.DeletionAllowed, k.AutoRotatePeriod = true, true, true, 90*time.Minute

@@ -1,5 +1,5 @@
 // Package doctor diagnoses a node, whether or not its provider is running. It implements the
-// doctor, probe, verify-key, rotation-plan and verify-rotation commands.
+// doctor, probe and verify-rotation commands.
 //
 // Each check verifies one property and reports a finding, its impact and a remedy. checkTable lists
 // the checks and their prerequisites in execution order. A failed check causes only its dependents

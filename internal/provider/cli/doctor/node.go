@@ -8,7 +8,6 @@ import (
 
 	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/provider/cli/output"
-	"github.com/baokms/baokms/internal/provider/config"
 	"github.com/baokms/baokms/internal/provider/registry"
 )
 
@@ -21,8 +20,6 @@ var changeChecks = []string{
 
 // Node contains the inputs for planning a change to this node's registry.
 type Node struct {
-	// Instance identifies the provider on the node.
-	Instance config.Instance
 	Provider *report.Provider
 	Checks   []output.Check
 	// Registry is the content of the state file, or nil if no state exists yet. Registry and
@@ -30,6 +27,8 @@ type Node struct {
 	Registry *registry.Registry
 	Metadata registry.Metadata
 	Rules    registry.Rules
+	// InitialRegistry is the registry that a provider without state would create, or nil.
+	InitialRegistry *registry.Registry
 	// Interrupted is true if the last save did not finish. Loading the registry completes it.
 	Interrupted bool
 }
@@ -46,9 +45,12 @@ func InspectNode(ctx context.Context, o Options) *Node {
 		}
 	}
 	if e.config != nil {
-		n.Provider, n.Rules, n.Instance = e.providerInfo(), e.config.Rules(), e.config.Instance()
+		n.Provider, n.Rules = e.providerInfo(), e.config.Rules()
 	}
 	n.Registry, n.Metadata, n.Interrupted = e.savedRegistry(), e.metadata, e.interrupted
+	if e.simulated {
+		n.InitialRegistry = e.registry
+	}
 	return n
 }
 

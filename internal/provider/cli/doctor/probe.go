@@ -60,7 +60,7 @@ func checkSocketRoundTrip(ctx context.Context, socket, keyID string) output.Chec
 	}
 	if encrypted.KeyId != keyID {
 		return newFailure(reasonUnexpectedKeyID, "the provider encrypts with an unexpected key_id",
-			"compare the output of 'bao-kms-provider rotation-plan' on all nodes; if they do not "+
+			"compare the output of 'bao-kms-provider verify-rotation' on all nodes; if they do not "+
 				"converge within minutes of a rotation, their configurations or keys differ")
 	}
 	decrypted, err := client.Decrypt(ctx, uid, encrypted)

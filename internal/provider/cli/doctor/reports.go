@@ -14,21 +14,6 @@ import (
 	"github.com/baokms/baokms/internal/provider/transit"
 )
 
-// keyChecks lists the checks of verify-key. They exclude the round trip, because verify-key
-// inspects only metadata and must work when encryption and decryption do not.
-var keyChecks = []string{
-	configValid, authLogin, transitKey, transitProfile, transitUpsert, registryState, registryMetadata, keyIDs,
-}
-
-// VerifyKey validates the Transit key's settings and compares its versions with this node's
-// registry. It only logs in and reads. If the metadata cannot be read, the report fails and shows
-// the local state, marked as not compared. See docs/design/config-and-cli.md.
-func VerifyKey(ctx context.Context, o Options) *output.Report {
-	e := newCheckEnv(o)
-	defer e.close()
-	return e.buildKeyReport(runChecks(ctx, e, checkTable, keyChecks)).Finalize(output.KindKey)
-}
-
 // hasMetadata reports whether the key metadata was read from OpenBao.
 func (e *checkEnv) hasMetadata() bool { return e.key != nil }
 
@@ -128,7 +113,7 @@ func sanitizeKeyType(k *transit.Key) string {
 // docs/design/observability.md.
 const reasonMetadataReadFailed = "metadata_read_failed"
 
-// buildKeyReport builds the sections shared by verify-key, rotation-plan and verify-rotation.
+// buildKeyReport builds the sections that describe the registry and the Transit key.
 func (e *checkEnv) buildKeyReport(checks []output.Check) *output.Report {
 	return &output.Report{
 		GeneratedAt: report.NewTime(e.now()),

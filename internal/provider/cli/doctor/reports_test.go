@@ -41,7 +41,7 @@ func TestKeyReportComparesRegistryWithTransit(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := newThreeVersionScenario(t)
 			c.change(s)
-			r := s.buildKeyReport(stubResults(keyChecks))
+			r := s.buildKeyReport(stubResults(allChecks))
 			if r.Registry.ComparedWithTransit != (c.known != nil) ||
 				r.Registry.StateHash != s.registry.Hash() || r.Registry.Generation != s.registry.Generation() {
 				t.Errorf("registry section %+v does not match the registry", r.Registry)
@@ -80,7 +80,7 @@ func TestKeyReportRedactsUnknownKeyType(t *testing.T) {
 	for name, wantVerbatim := range map[string]bool{"aes256-gcm96": true, "ed25519": true, "canary-type": false, "": false} {
 		s := newScenario(t)
 		s.key.Type = name
-		if got := s.buildKeyReport(stubResults(keyChecks)).Transit.Type; got == "" ||
+		if got := s.buildKeyReport(stubResults(allChecks)).Transit.Type; got == "" ||
 			(got == name) != wantVerbatim || strings.Contains(got, "canary") {
 			t.Errorf("type %q is reported as %q, want verbatim = %v", name, got, wantVerbatim)
 		}
@@ -89,10 +89,10 @@ func TestKeyReportRedactsUnknownKeyType(t *testing.T) {
 
 func TestKeyReportFailsWithoutMetadata(t *testing.T) {
 	s := newThreeVersionScenario(t).clearMetadata()
-	checks := stubResults(keyChecks)
-	i := slices.Index(keyChecks, transitKey)
+	checks := stubResults(allChecks)
+	i := slices.Index(allChecks, transitKey)
 	checks[i].Result, checks[i].SkippedBecause = output.Skip, []string{authLogin}
-	r := s.buildKeyReport(checks).Finalize(output.KindKey)
+	r := s.buildKeyReport(checks).Finalize(output.KindRotation)
 	if c := r.Checks[i]; r.Result != output.Fail || c.Result != output.Fail || c.Reason != "metadata_read_failed" || c.NextStep == "" {
 		t.Errorf("got result %s and check %+v, want a failure with reason metadata_read_failed", r.Result, c)
 	}
@@ -116,7 +116,7 @@ func TestRotationReportListsRemovedVersion(t *testing.T) {
 	}
 	s.registry = next
 	s.setMinVersions(2, 0)
-	r := s.buildRotationReport(t.Context(), stubResults(planChecks))
+	r := s.buildRotationReport(t.Context(), stubResults(allChecks))
 	if got := r.Registry.Snapshots[0]; string(got.State) != string(registry.Removed) || got.InTransit != output.Blocked {
 		t.Errorf("version 1 = %+v, want removed and blocked", got)
 	}
@@ -183,7 +183,7 @@ func TestVerifyRotationWarnsOnSkippedChecks(t *testing.T) {
 }
 
 func TestCommandsUseOnlyDefinedChecks(t *testing.T) {
-	for name, ids := range map[string][]string{"verify-key": keyChecks, "rotation-plan": planChecks, "verify-rotation": report.CheckIDs} {
+	for name, ids := range map[string][]string{"retire-versions": changeChecks, "verify-rotation": report.CheckIDs} {
 		for _, id := range ids {
 			if !slices.ContainsFunc(checkTable, func(c check) bool { return c.id == id }) {
 				t.Errorf("%s: checkTable does not define %s", name, id)

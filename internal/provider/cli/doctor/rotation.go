@@ -12,23 +12,7 @@ import (
 	"github.com/baokms/baokms/internal/provider/status"
 )
 
-// planChecks lists the checks of rotation-plan: the conditions that can block a promotion, and
-// whether a provider is running.
-var planChecks = []string{
-	configValid, authLogin, transitKey, transitProfile, transitUpsert,
-	registryState, registryCheckpoint, registryMetadata, socketKMS,
-}
-
-// RotationPlan compares the registry with the Transit key and predicts the next rotation events,
-// assuming that nothing changes in OpenBao. It only logs in, reads, and queries the running
-// provider. See docs/design/config-and-cli.md.
-func RotationPlan(ctx context.Context, o Options) *output.Report {
-	e := newCheckEnv(o)
-	defer e.close()
-	return e.buildRotationReport(ctx, runChecks(ctx, e, checkTable, planChecks)).Finalize(output.KindRotationPlan)
-}
-
-// buildRotationReport builds the rotation-plan report. The caller must finalize it.
+// buildRotationReport adds the rotation state and the predicted events to the key report.
 func (e *checkEnv) buildRotationReport(ctx context.Context, checks []output.Check) *output.Report {
 	r := e.buildKeyReport(checks)
 	o := e.buildForecast(ctx, checks)
@@ -101,7 +85,7 @@ func (e *checkEnv) buildForecast(ctx context.Context, checks []output.Check) for
 	return o
 }
 
-// detectProviderState uses the result of socket.kms, which both rotation commands run.
+// detectProviderState uses the result of socket.kms.
 func (e *checkEnv) detectProviderState(checks []output.Check) providerState {
 	if e.running != nil {
 		return providerRunning

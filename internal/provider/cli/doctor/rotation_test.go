@@ -64,7 +64,7 @@ func TestRotationPlan(t *testing.T) {
 	for _, name := range slices.Sorted(maps.Keys(planCases)) {
 		s := newScenario(t)
 		planCases[name].setup(s)
-		r := s.buildRotationReport(t.Context(), stubResults(planChecks, planCases[name].failing...)).Finalize(output.KindRotationPlan)
+		r := s.buildRotationReport(t.Context(), stubResults(allChecks, planCases[name].failing...)).Finalize(output.KindRotation)
 		fmt.Fprintf(&all, "# %s\n%s\n", name, formatRotation(t, s.checkEnv, r))
 	}
 	goldentest.Check(t, "testdata/rotation-plan.txt", all.String())
@@ -212,7 +212,7 @@ func TestPromotionTimeComesFromRunningProvider(t *testing.T) {
 			s := newScenario(t).rotate(2).probe(3)
 			s.now = time.Now
 			s.config.Server.ReportSocketPath = startReportServer(t, c.handler(s))
-			r := s.buildRotationReport(t.Context(), stubResults(planChecks)).Rotation
+			r := s.buildRotationReport(t.Context(), stubResults(allChecks)).Rotation
 			event := r.Upcoming[0]
 			if r.Pending == nil || !r.Pending.Stable || r.Pending.EstimatedPromotion != c.estimate {
 				t.Errorf("Pending = %+v, want a stable version with estimate %q", r.Pending, c.estimate)
@@ -255,7 +255,7 @@ func TestReportSocketIsQueriedOnlyForStableCandidate(t *testing.T) {
 			s.config.Server.ReportSocketPath = startReportServer(t, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
 				t.Error("unexpected request to the report socket")
 			}))
-			s.buildRotationReport(t.Context(), stubResults(planChecks))
+			s.buildRotationReport(t.Context(), stubResults(allChecks))
 		})
 	}
 }

@@ -134,7 +134,7 @@ func invalidConfigReport() *Report {
 			"2 problems: line 12: auth.jwt.mountPath does not begin with auth/; line 20: transit.keyIdScope.clusterId is empty",
 			"run 'bao-kms-provider config' to list all problems, then correct the file"))
 	updateCheck(checks, "transit.key", markSkipped("", "config.valid"))
-	return (&Report{GeneratedAt: testTime, Checks: checks}).Finalize(KindKey)
+	return (&Report{GeneratedAt: testTime, Checks: checks}).Finalize(KindRotation)
 }
 
 // pendingRotationReport returns the rotation plan of a node with a pending version.
@@ -166,7 +166,7 @@ func pendingRotationReport() *Report {
 				{"rewrite the stored objects, then retire the unused versions", ""},
 			}},
 	}
-	return r.Finalize(KindRotationPlan)
+	return r.Finalize(KindRotation)
 }
 
 func stableRotationReport() *Report {
@@ -196,7 +196,7 @@ func localOnlyRotationReport() *Report {
 		r.Registry.Snapshots[i].InTransit = ""
 	}
 	r.Rotation = &Rotation{State: "unknown", ActiveVersion: 2, ActiveKeyIDHash: hash2}
-	return r.Finalize(KindRotationPlan)
+	return r.Finalize(KindRotation)
 }
 
 func keyDriftReport() *Report {
@@ -209,7 +209,7 @@ func keyDriftReport() *Report {
 		newSnapshot(2, hash2, report.SnapshotActive, Differs)}
 	r.Transit.UpsertDisabled, r.Transit.MinDecryptionVersion, r.Transit.LatestVersion = nil, 0, 2
 	r.Transit.Versions = []TransitVersion{{2, "2026-05-02T10:00:00Z", true}}
-	return r.Finalize(KindKey)
+	return r.Finalize(KindRotation)
 }
 
 func retirementPlanReport() *Report {

@@ -23,8 +23,6 @@ const APIVersion = "provider.kms.baokms.io/v1alpha1"
 const (
 	KindDoctor          = "DoctorReport"
 	KindProbe           = "ProbeReport"
-	KindKey             = "KeyVerification"
-	KindRotationPlan    = "RotationPlan"
 	KindRotation        = "RotationVerification"
 	KindRetirementPlan  = "RetirementPlan"
 	KindRetirement      = "Retirement" // an applied plan

@@ -53,8 +53,6 @@ type page struct{ *text.Page }
 var titles = map[string]string{
 	KindDoctor:          "Doctor",
 	KindProbe:           "Probe",
-	KindKey:             "Key verification",
-	KindRotationPlan:    "Rotation plan",
 	KindRotation:        "Rotation verification",
 	KindRetirementPlan:  "Retirement plan",
 	KindRetirement:      "Retirement",

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/baokms/baokms/api/report"
+	"github.com/baokms/baokms/api/retirement"
 	"github.com/baokms/baokms/internal/provider/cli/doctor"
 	"github.com/baokms/baokms/internal/provider/cli/output"
 	"github.com/baokms/baokms/internal/provider/config"
@@ -31,6 +32,9 @@ type ReviewedPlan struct {
 	// NextStateHash is the hash of the resulting registry. If it is empty, the result is not
 	// verified.
 	NextStateHash string
+	// File is a validated plan file. If it is set, its entry for this node supplies both hashes.
+	File  *retirement.Retirement
+	entry *retirement.Node
 	// CallerRestarts is true if the caller restarts the provider. The report then omits that step.
 	CallerRestarts bool
 }
@@ -52,14 +56,17 @@ func DryRun(ctx context.Context, o doctor.Options, req Request, reviewed Reviewe
 	j, node := job{Request: req, reviewed: reviewed}, doctor.InspectNode(ctx, o)
 	p := req.buildPlan(node)
 	r := p.report
-	if node.Registry != nil {
+	if node.Rules.InMemory && reviewed.File != nil {
+		r.Checks = append(node.Checks, j.checkInMemory(node))
+	} else if node.Registry != nil {
+		j.reviewed = reviewed.selectHashes(node.Registry)
 		check, applied := j.checkReviewed(node.Registry)
 		if applied {
 			r.Checks = node.Checks // The transition does not have to be allowed a second time.
 		}
 		r.Checks = append(r.Checks, check)
-		if !applied && check.Result == output.Pass && p.next != nil && reviewed.NextStateHash != "" {
-			r.Checks = append(r.Checks, j.checkOutcome(p.next))
+		if !applied && check.Result == output.Pass && p.next != nil && j.reviewed.NextStateHash != "" {
+			r.Checks = append(r.Checks, j.checkOutcome(p.report.Change))
 		}
 	}
 	return req.finalizePlan(r)
@@ -146,6 +153,7 @@ func (j job) apply(ctx context.Context, o doctor.Options, c *config.Config, r *o
 			"this node has no key registry yet, so there is nothing to change", startOnce))
 		return nil
 	}
+	j.reviewed = j.reviewed.selectHashes(current)
 	reviewed, applied := j.checkReviewed(current)
 	if !addCheck(reviewed) {
 		return nil
@@ -165,7 +173,7 @@ func (j job) apply(ctx context.Context, o doctor.Options, c *config.Config, r *o
 		return nil
 	case p.current.Hash() != current.Hash():
 		return fmt.Errorf("%s: %w, so nothing was saved; identify the other writer, then plan again", j.commandName(), errConcurrentWrite)
-	case j.reviewed.NextStateHash != "" && !addCheck(j.checkOutcome(p.next)):
+	case j.reviewed.NextStateHash != "" && !addCheck(j.checkOutcome(p.report.Change)):
 		return nil
 	case p.next == p.current:
 		j.recordChange(r, p.report.Change, false)
@@ -182,9 +190,9 @@ func (j job) apply(ctx context.Context, o doctor.Options, c *config.Config, r *o
 // recordChange adds the change and the next steps to the report.
 func (j job) recordChange(r *output.Report, c *output.Change, applied bool) {
 	c.Applied = applied
-	r.Change, r.Next = c, j.appliedSteps(j.instance, c)
-	if j.reviewed.CallerRestarts {
-		r.Next = r.Next[1:]
+	r.Change, r.Next = c, j.appliedSteps(c)
+	if !j.reviewed.CallerRestarts {
+		r.Next = append([]output.Step{newStartStep(j.instance)}, r.Next...)
 	}
 }
 
@@ -197,17 +205,13 @@ func (j job) newInterruptedError() error {
 //
 // After an unconfirmed save, each file holds either the previous or the planned generation. The
 // next load accepts both and makes the state file's generation durable. Starting the provider does
-// nothing more, whereas rerunning the command with both hashes either applies the plan or detects
+// nothing more, whereas rerunning the command either applies the plan or detects
 // that it is already applied.
 func (j job) wrapSaveError(err error, next *registry.Registry) error {
 	if !problem.HasCode(err, store.SaveFailed) {
 		return fmt.Errorf("%s: %w: %w", j.commandName(), errNotSaved, err)
 	}
-	extraFlag := ""
-	if j.reviewed.NextStateHash == "" {
-		extraFlag = ", with --expected-next-state-hash " + next.Hash() + ","
-	}
 	return fmt.Errorf("%s: %w of generation %d: %w; the state files are intact and contain either the previous or the planned "+
-		"registry: run the same command again%s until it exits with 0; if you start the provider instead, "+
-		"plan again to see which registry is in effect", j.commandName(), errSaveUnconfirmed, next.Generation(), err, extraFlag)
+		"registry: run the same command again until it exits with 0; if you start the provider instead, "+
+		"plan again to see which registry is in effect", j.commandName(), errSaveUnconfirmed, next.Generation(), err)
 }

@@ -75,11 +75,7 @@ func TestRetireAndRestore(t *testing.T) {
 
 			// Repeat the same command.
 			files, inspections := f.readStateDir(), f.inspections
-			if withNextHash {
-				assertChange(t, f.mustRun(f.newRetireJob(3, reviewed), alreadyAppliedChecks...), true, want, want, nil)
-			} else {
-				f.assertStale(f.newRetireJob(3, reviewed), successorHint, "--apply")
-			}
+			assertChange(t, f.mustRun(f.newRetireJob(3, reviewed), alreadyAppliedChecks...), true, want, want, nil)
 			if f.inspections != inspections {
 				t.Error("Apply queried OpenBao although the plan was already applied")
 			}
@@ -105,11 +101,7 @@ func TestRetireAndRestore(t *testing.T) {
 				t.Fatalf("saved state hash = %s, want %s", got.Hash(), restored.Hash())
 			}
 			files = f.readStateDir()
-			if withNextHash {
-				assertChange(t, f.mustRun(f.newRestoreJob([]int{1}, reviewed), alreadyAppliedChecks...), true, restored, restored, nil)
-			} else {
-				f.assertStale(f.newRestoreJob([]int{1}, reviewed), successorHint, "--apply")
-			}
+			assertChange(t, f.mustRun(f.newRestoreJob([]int{1}, reviewed), alreadyAppliedChecks...), true, restored, restored, nil)
 			f.assertStateUnchanged(files)
 		})
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -51,12 +52,12 @@ func newFailure(id, reason, message, nextStep string) output.Check {
 // Remedies shared by several checks.
 const (
 	startOnce = "start the provider once; if it has run on this node before, restore its state file and checkpoint first"
-	planAgain = "run the same command without --apply and the hashes, have the new plan reviewed, and apply it"
+	planAgain = "run the same command without --apply and the hash, have the new plan reviewed, and apply it"
 )
 
 func stopAdvice(instance config.Instance) string {
 	return "stop the provider on this node ('systemctl stop " + instance.Name() + "', or move the static pod " +
-		"manifest away), then run the same command again"
+		"manifest away) and run the same command again, or run it as root, which restarts the provider"
 }
 
 // diagnoseTransitionError converts an error from a registry transition into a failed check. Failed
@@ -118,9 +119,11 @@ func diagnoseStoreError(id string, err error) output.Check {
 func (j job) checkReviewed(current *registry.Registry) (check output.Check, applied bool) {
 	hash, next := j.reviewed.StateHash, j.reviewed.NextStateHash
 	switch {
+	case j.reviewed.File != nil && j.reviewed.entry == nil:
+		return diagnoseStaleFile(j.reviewed.File, current), false
 	case current.Hash() == hash:
 		return newPass(planReviewed, fmt.Sprintf("the registry (generation %d) matches the reviewed plan", current.Generation())), false
-	case current.Hash() == next && current.PreviousHash() == hash:
+	case current.PreviousHash() == hash && (current.Hash() == next || next == "" && j.isSatisfiedBy(current)):
 		if !j.isSatisfiedBy(current) {
 			return j.newPlanMismatch("the reviewed plan is already applied, but it does not match the arguments of this command"), false
 		}
@@ -130,26 +133,22 @@ func (j job) checkReviewed(current *registry.Registry) (check output.Check, appl
 	}
 	message := fmt.Sprintf("the registry does not match the reviewed plan: it is now at generation %d with state hash %s",
 		current.Generation(), current.Hash())
-	// Without NextStateHash, a direct successor may or may not be the result of this plan.
-	if next == "" && current.PreviousHash() == hash {
-		return newFailure(planReviewed, reasonStale,
-			message+"; it is the direct successor of the reviewed registry, so this plan may already be applied",
-			"run the same command without --apply and the hashes: if it shows no changes, the plan is "+
-				"applied; otherwise have the new plan reviewed, and apply it"), false
-	}
 	return newFailure(planReviewed, reasonStale, message, planAgain), false
 }
 
-// checkOutcome compares the resulting registry with the reviewed NextStateHash.
-func (j job) checkOutcome(next *registry.Registry) output.Check {
-	if next.Hash() != j.reviewed.NextStateHash {
+// checkOutcome compares the change with the reviewed result. It also verifies the fields of a plan
+// file that a reviewer reads instead of the hashes.
+func (j job) checkOutcome(c *output.Change) output.Check {
+	switch entry := j.reviewed.entry; {
+	case c.NextStateHash != j.reviewed.NextStateHash:
 		return j.newPlanMismatch(fmt.Sprintf("the result does not match the reviewed plan: it would be generation %d with state hash %s",
-			next.Generation(), next.Hash()))
+			c.NextGeneration, c.NextStateHash))
+	case entry != nil && (entry.ActiveKeyIDHash != c.ActiveKeyIDHash || !slices.Equal(entry.RemovedVersions, convertVersions(c.RemovedVersions))):
+		return j.newPlanMismatch("the plan misstates the active key or the removed versions of " + entry.Name)
 	}
 	return newPass(planOutcome, "the result matches the reviewed plan")
 }
 
 func (j job) newPlanMismatch(message string) output.Check {
-	return newFailure(planOutcome, reasonDiffers, message+"; nothing was changed",
-		"verify that '"+j.commandArgs()+"' and both hashes match the reviewed plan; if they do, "+planAgain)
+	return newFailure(planOutcome, reasonDiffers, message+" ("+j.commandArgs()+"); nothing was changed", RegenerateAdvice)
 }

@@ -128,14 +128,12 @@ func TestPlanRejectsRequest(t *testing.T) {
 func TestPlanSteps(t *testing.T) {
 	o := doctor.Options{ConfigPath: config.DefaultPath, Getenv: func(string) string { return "" }}
 	c := &output.Change{BeforeVersion: 3, StateHash: "a", NextStateHash: "b"}
-	steps := Request{BeforeVersion: 3}.planSteps(o, config.FirstInstance, c)
+	steps := Request{BeforeVersion: 3}.planSteps(o, c)
 	var commands []string
 	for _, s := range steps {
 		commands = append(commands, s.Commands...)
 	}
-	apply := doctor.RunAsPrefix() + "bao-kms-provider retire-versions --before-version 3 --apply " +
-		"--expected-state-hash a --expected-next-state-hash b"
-	want := []string{apply + " --dry-run", "systemctl stop bao-kms-provider", apply, "systemctl start bao-kms-provider"}
+	want := []string{"bao-kms-provider retire-versions --before-version 3 --apply --expected-state-hash a"}
 	if !slices.Equal(commands, want) {
 		t.Errorf("got commands %q, want %q", commands, want)
 	}
@@ -148,21 +146,20 @@ func TestPlanSteps(t *testing.T) {
 	}
 	record("retirement", steps)
 	c.Recovery = true
-	record("recovery", Request{BeforeVersion: 3}.planSteps(o, config.FirstInstance, c))
+	record("recovery", Request{BeforeVersion: 3}.planSteps(o, c))
 	c.Recovery = false
 	o.ConfigPath = "/elsewhere/config.yaml"
-	restore := Request{Versions: []int{1, 2}}.planSteps(o, config.FirstInstance, c)
-	if !strings.Contains(restore[4].Commands[0], "restore-versions --versions 1,2 --apply") ||
-		!strings.Contains(restore[4].Text, "--config") {
-		t.Errorf("got apply step %+v, want the restore command and a reminder to pass --config", restore[4])
+	restore := Request{Versions: []int{1, 2}}.planSteps(o, c)
+	if !strings.Contains(restore[2].Commands[0], "restore-versions --versions 1,2 --apply") ||
+		!strings.Contains(restore[2].Text, "--config") {
+		t.Errorf("got apply step %+v, want the restore command and a reminder to pass --config", restore[2])
 	}
 	record("restoration", restore)
 	goldentest.Check(t, "testdata/steps.txt", golden.String())
 }
 
-func TestPlanStepsAddressConfiguredInstance(t *testing.T) {
-	o := doctor.Options{ConfigPath: config.Instance(2).ConfigPath(), Getenv: func(string) string { return "" }}
-	steps := fmt.Sprint(Request{BeforeVersion: 3}.planSteps(o, 2, &output.Change{}))
+func TestAdviceAddressesConfiguredInstance(t *testing.T) {
+	steps := fmt.Sprint(stopAdvice(2), newStartStep(2))
 	for _, want := range []string{"systemctl stop bao-kms-provider-2", "systemctl start bao-kms-provider-2"} {
 		if !strings.Contains(steps, want) {
 			t.Errorf("the steps do not contain %q: %s", want, steps)

@@ -2,7 +2,6 @@ package retire
 
 import (
 	"slices"
-	"strings"
 	"testing"
 
 	"pgregory.net/rapid"
@@ -80,12 +79,7 @@ func TestPlanThenApply(t *testing.T) {
 			rt.Fatal("a second apply changed the state")
 		}
 		last := second.Checks[len(second.Checks)-1]
-		switch {
-		case changed && !withNextHash:
-			if last.Reason != reasonStale || !strings.Contains(last.Message, successorHint) {
-				rt.Fatalf("second apply: got last check %+v, want plan_stale with the successor hint", last)
-			}
-		case second.Result != output.Pass || second.Change.Applied != changed:
+		if second.Result != output.Pass || second.Change.Applied != changed {
 			rt.Fatalf("second apply: got last check %+v and change %+v, want the result of the first apply", last, second.Change)
 		}
 		if changed {

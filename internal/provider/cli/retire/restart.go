@@ -1,6 +1,7 @@
 package retire
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -37,8 +38,22 @@ type Node struct {
 	// Manifest is the path of the static pod manifest. If the file does not exist, the provider is
 	// assumed to be a systemd service.
 	Manifest string
+	// Stdin is the standard input of each run of the binary.
+	Stdin []byte
 	// Log receives one progress line per step.
 	Log io.Writer
+}
+
+// Run runs the binary with args as the owner of the state directory. It requires root.
+func (n Node) Run(args []string, stdout, stderr io.Writer) error {
+	command, err := n.newCommandAsStateOwner(args, stdout, stderr)
+	if err != nil {
+		return err
+	}
+	if err := command.Run(); err != nil {
+		return fmt.Errorf("the command failed: %w", err)
+	}
+	return nil
 }
 
 // Restart runs the binary with args and --dry-run as the owner of the state directory. Only if that
@@ -59,26 +74,18 @@ func (n Node) Restart(ctx context.Context, args []string, stdout, stderr io.Writ
 	if err := ctx.Err(); err != nil {
 		return fmt.Errorf("interrupted before the provider was stopped: %w", err)
 	}
-	// An explicit --restart=false signals to the child process that its caller restarts the
-	// provider.
-	command, err := n.newCommandAsStateOwner(append(args, "--restart=false"), stdout, stderr)
-	if err != nil {
-		return err
-	}
 	stop, start := n.systemdActions()
 	if n.isStaticPod() {
 		stop, start = n.staticPodActions()
 	}
 	releaseSignals := holdSignals()
 	n.logStep("stopping the provider")
-	err = stop(ctx)
+	err := stop(ctx)
 	if err == nil {
 		err = n.waitForLockRelease(ctx)
 	}
 	if err == nil {
-		if err = command.Run(); err != nil {
-			err = fmt.Errorf("the command failed: %w", err)
-		}
+		err = n.Run(args, stdout, stderr)
 	}
 	n.logStep("starting the provider")
 	ctx = context.WithoutCancel(ctx)
@@ -133,7 +140,9 @@ func (n Node) newCommandAsStateOwner(args []string, stdout, stderr io.Writer) (*
 			}
 		}
 	}
-	cmd := exec.Command(n.Executable, args...)
+	// An explicit --restart=false signals to the child process that its caller restarts the provider.
+	cmd := exec.Command(n.Executable, append(args, "--restart=false")...)
+	cmd.Stdin = bytes.NewReader(n.Stdin)
 	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = stdout, stderr, &syscall.SysProcAttr{Credential: credential}
 	return cmd, nil
 }

@@ -122,7 +122,7 @@ func Plan(ctx context.Context, o doctor.Options, req Request) *output.Report {
 	node := doctor.InspectNode(ctx, o)
 	r := req.buildPlan(node).report
 	if r.Change != nil && r.StateHash != r.NextStateHash {
-		r.Next = req.planSteps(o, node.Instance, r.Change)
+		r.Next = req.planSteps(o, r.Change)
 	}
 	return req.finalizePlan(r)
 }

@@ -12,23 +12,6 @@ import (
 	"github.com/baokms/baokms/internal/provider/registry"
 )
 
-// successorHint appears in a plan_stale message only if the plan may already be applied.
-const successorHint = "direct successor"
-
-// assertStale runs j and expects a plan_stale failure that contains the given substrings.
-func (f *fixture) assertStale(j job, substrings ...string) {
-	f.t.Helper()
-	r := f.mustRun(j, "state.lock pass", "plan.reviewed plan_stale")
-	for _, substring := range substrings {
-		if c := r.Checks[1]; !strings.Contains(c.Message+"; "+c.NextStep, substring) {
-			f.t.Errorf("got check %+v, want %q", c, substring)
-		}
-	}
-	if r.Change != nil || len(r.Next) > 0 {
-		f.t.Errorf("rejected plan has change %+v and next steps %+v, want neither", r.Change, r.Next)
-	}
-}
-
 // If the request or the registry does not match the reviewed hashes, Apply saves nothing and
 // reports neither a change nor next steps.
 func TestApplyRejectsUnreviewedChange(t *testing.T) {
@@ -56,7 +39,7 @@ func TestApplyRejectsUnreviewedChange(t *testing.T) {
 			func(f *fixture, r registries) job { return f.newRetireJob(4, reviewTransition(r.initial, r.below3)) },
 			differs, "already applied"},
 		{"already applied, invalid bound, no next hash", func(r registries) *registry.Registry { return r.below3 },
-			func(f *fixture, r registries) job { return f.newRetireJob(4, reviewState(r.initial)) }, stale, successorHint},
+			func(f *fixture, r registries) job { return f.newRetireJob(4, reviewState(r.initial)) }, stale, planAgain},
 		{"restored other versions", func(r registries) *registry.Registry { return r.restored },
 			func(f *fixture, r registries) job {
 				return f.newRestoreJob([]int{1, 2}, reviewTransition(r.below3, r.restored))
@@ -86,9 +69,6 @@ func TestApplyRejectsUnreviewedChange(t *testing.T) {
 			if !strings.Contains(last.Message+"; "+last.NextStep, c.wantText) ||
 				report.Result != output.Fail || report.Change != nil || len(report.Next) > 0 {
 				t.Errorf("got change %+v, next %+v, last check %+v; want %q", report.Change, report.Next, last, c.wantText)
-			}
-			if c.checks[1] == stale[1] && strings.Contains(last.Message, successorHint) != (c.wantText == successorHint) {
-				t.Errorf("got message %q, want the successor hint only without a next hash", last.Message)
 			}
 			f.assertStateUnchanged(before)
 		})

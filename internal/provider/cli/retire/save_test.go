@@ -3,7 +3,6 @@ package retire
 import (
 	"errors"
 	"os"
-	"strings"
 	"syscall"
 	"testing"
 
@@ -61,13 +60,7 @@ func TestApplyRecoversFromFailedSave(t *testing.T) {
 					t.Fatalf("run() = %+v, %v; want %v", r, err, c.wantErr)
 				}
 				if errors.Is(err, errSaveUnconfirmed) {
-					// The error suggests the next state hash only if it was not specified.
-					flag := "--expected-next-state-hash " + want.Hash()
-					if got := strings.Contains(err.Error(), flag); got != (reviewed.NextStateHash == "") {
-						t.Errorf("error %q contains %q = %v, want %v", err, flag, got, !got)
-					}
-					message := strings.ReplaceAll(err.Error(), want.Hash(), "<hash>")
-					goldentest.Check(t, "testdata/unconfirmed-save-"+nextAction+".txt", message+"\n")
+					goldentest.Check(t, "testdata/unconfirmed-save.txt", err.Error()+"\n")
 				}
 				f.open = openStore
 				if nextAction == "start" {

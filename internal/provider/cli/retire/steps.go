@@ -10,7 +10,7 @@ import (
 
 // planSteps returns the steps to review, apply and follow up on a plan. The commands are for a root
 // shell on the node.
-func (req Request) planSteps(o doctor.Options, instance config.Instance, c *output.Change) []output.Step {
+func (req Request) planSteps(o doctor.Options, c *output.Change) []output.Step {
 	const ownPlan = "each node has its own state hashes and needs its own plan"
 	prepare := []output.Step{
 		{Text: "Identify the data that still needs these versions, and rewrite it before retiring them again"},
@@ -27,45 +27,39 @@ func (req Request) planSteps(o doctor.Options, instance config.Instance, c *outp
 			"instead of applying this plan"
 	}
 	apply := output.Step{
-		Text: "Apply this plan; the command fails if the registry has changed or the result would differ",
-		Commands: []string{fmt.Sprintf("%sbao-kms-provider %s %s --apply --expected-state-hash %s --expected-next-state-hash %s",
-			doctor.RunAsPrefix(), req.commandName(), req.commandArgs(), c.StateHash, c.NextStateHash)},
-	}
-	dryRun := output.Step{
-		Text:     "Check that the plan can still be applied, and continue only if this succeeds",
-		Commands: []string{apply.Commands[0] + " --dry-run"},
+		Text: "Apply this plan as root; the command restarts the provider, and fails if the registry has changed",
+		Commands: []string{fmt.Sprintf("bao-kms-provider %s %s --apply --expected-state-hash %s",
+			req.commandName(), req.commandArgs(), c.StateHash)},
 	}
 	if o.ConfigPath != config.DefaultPath && o.Getenv(config.EnvConfig) != o.ConfigPath {
-		const sameConfig = "; pass the same --config as for this command"
-		dryRun.Text += sameConfig
-		apply.Text += sameConfig
+		apply.Text += "; pass the same --config as for this command"
 	}
-	return append(append(prepare, dryRun, output.Step{
-		Text: "Stop the provider on this node; it cannot encrypt or decrypt until it restarts. For a " +
-			"static pod, move the manifest away and wait for the container to exit",
-		Commands: []string{"systemctl stop " + instance.Name()},
-	}, apply), req.appliedSteps(instance, c)...)
+	return append(append(prepare, apply), req.appliedSteps(c)...)
 }
 
-// appliedSteps returns the steps that follow an applied change. Each node has its own registry,
-// whereas a minimum version in OpenBao affects all nodes.
-func (req Request) appliedSteps(instance config.Instance, c *output.Change) []output.Step {
-	start := output.Step{
+func newStartStep(instance config.Instance) output.Step {
+	return output.Step{
 		Text: "Start the provider (for a static pod, move the manifest back) and wait until /ready on " +
 			"server.healthAddress returns 200",
 		Commands: []string{"systemctl start " + instance.Name()},
 	}
+}
+
+// appliedSteps returns the steps that follow an applied change. Each node has its own registry,
+// whereas a minimum version in OpenBao affects all nodes.
+func (req Request) appliedSteps(c *output.Change) []output.Step {
 	switch {
 	case !req.isRetirement():
-		return []output.Step{start, {Text: "Repeat on every other node where these versions are removed, one node at a time"}}
+		return []output.Step{{Text: "Repeat on every other node where these versions are removed, one node at a time"}}
 	case c.Recovery:
-		return []output.Step{start,
+		return []output.Step{
 			{Text: "Repeat on every other node, one node at a time: the minimum version in OpenBao blocks all of them"}}
 	}
-	return []output.Step{start,
-		{Text: "Plan, review and apply on the other nodes, one node at a time"},
+	return []output.Step{
+		{Text: "Back up the state directory, and apply the retirement on the other nodes, one node at a time"},
 		{Text: fmt.Sprintf("Raise min_decryption_version in OpenBao, to at most %[1]d, only after 'retire-versions "+
-			"--before-version %[1]d' without --apply reports nothing to do on every node; data "+
+			"--before-version %[1]d' without --apply reports nothing to do on every node, or "+
+			"'kubectl baokms status --require MinimumSafe' succeeds; data "+
 			"encrypted with older versions, including backups, then becomes unreadable",
 			c.BeforeVersion)},
 	}

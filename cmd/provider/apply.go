@@ -1,0 +1,146 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"os/signal"
+	"syscall"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/baokms/baokms/internal/cli"
+	"github.com/baokms/baokms/internal/planfile"
+	"github.com/baokms/baokms/internal/provider/cli/doctor"
+	"github.com/baokms/baokms/internal/provider/cli/output"
+	"github.com/baokms/baokms/internal/provider/cli/retire"
+	"github.com/baokms/baokms/internal/provider/config"
+	"github.com/baokms/baokms/internal/provider/registry"
+)
+
+// Flags that are valid only with --apply.
+const (
+	stateHashFlag = "expected-state-hash"
+	planFlag      = "plan"
+	restartFlag   = "restart"
+	dryRunFlag    = "dry-run"
+)
+
+// changeOptions holds the inputs of retire-versions and restore-versions.
+type changeOptions struct {
+	configPath, format     *string
+	apply, restart, dryRun bool
+	request                retire.Request
+	reviewed               retire.ReviewedPlan
+	planPath               string
+	planContent            []byte
+}
+
+func addChangeFlags(cmd *cobra.Command, format *string) *changeOptions {
+	o := &changeOptions{configPath: addConfigFlag(cmd), format: format}
+	cmd.Flags().BoolVar(&o.apply, "apply", false, "apply the reviewed plan")
+	cmd.Flags().BoolVar(&o.dryRun, dryRunFlag, false, "only check the reviewed plan, while the provider is running; requires --apply")
+	cmd.Flags().BoolVar(&o.restart, restartFlag, false,
+		"stop the provider, apply, restart it and wait until it is ready; requires --apply (default true for root)")
+	cmd.Flags().StringVar(&o.reviewed.StateHash, stateHashFlag, "", "`stateHash` of the reviewed plan; requires --apply")
+	return o
+}
+
+// validate rejects incomplete flag combinations and a malformed hash.
+func (o *changeOptions) validate(cmd *cobra.Command) error {
+	for _, name := range []string{planFlag, stateHashFlag, restartFlag, dryRunFlag} {
+		if cmd.Flags().Changed(name) && !o.apply {
+			return cli.UsageError("--" + name + " requires --apply; no changes were made")
+		}
+	}
+	switch {
+	case !o.apply || o.planPath != "":
+		return nil
+	case o.reviewed.StateHash == "":
+		return cli.UsageError("--apply requires --expected-state-hash; run without --apply, review the plan and pass its stateHash")
+	case !registry.IsHash(o.reviewed.StateHash):
+		return cli.UsageError(`--expected-state-hash must be "sha256:" followed by 64 lowercase hex digits; copy it from the plan`)
+	}
+	return nil
+}
+
+// runChange plans, checks or applies a retirement or restoration.
+func (a *app) runChange(cmd *cobra.Command, o *changeOptions) error {
+	c, err := a.loadConfig(*o.configPath)
+	if err != nil {
+		return err
+	}
+	if o.planPath != "" {
+		if err := o.loadPlan(cmd.InOrStdin(), c); err != nil {
+			return err
+		}
+	}
+	if o.reviewed.CallerRestarts = cmd.Flags().Changed(restartFlag); !o.reviewed.CallerRestarts {
+		o.restart = o.apply && os.Geteuid() == 0
+	}
+	if o.restart && !c.State.InMemory() {
+		return a.runAsStateOwner(cmd, o, c)
+	}
+	return a.runReport(cmd.Context(), *o.configPath, *o.format, func(ctx context.Context, node doctor.Options) (*output.Report, error) {
+		switch {
+		case !o.apply:
+			return retire.Plan(ctx, node, o.request), nil
+		case o.dryRun || c.State.InMemory():
+			return retire.DryRun(ctx, node, o.request, o.reviewed), nil
+		}
+		return retire.Apply(ctx, node, o.request, o.reviewed)
+	})
+}
+
+// loadPlan reads and validates the file of --plan, which determines the request.
+func (o *changeOptions) loadPlan(stdin io.Reader, c *config.Config) (err error) {
+	if o.planPath == "-" {
+		o.planContent, err = io.ReadAll(stdin)
+	} else {
+		o.planContent, err = os.ReadFile(o.planPath)
+	}
+	if err != nil {
+		return cli.Exit(cli.ExitUsage, fmt.Errorf("--plan: %w", err))
+	}
+	o.reviewed.File, err = planfile.Parse(o.planContent, c.Transit.KeyIDScope.ProviderName, c.Fingerprint())
+	if err != nil {
+		return cli.Exit(cli.ExitCheckFailed, fmt.Errorf("--plan: %w; nothing was changed; %s", err, retire.RegenerateAdvice))
+	}
+	o.request.BeforeVersion = int(o.reviewed.File.BeforeVersion)
+	return nil
+}
+
+// runAsStateOwner repeats the command as the provider's user. Except for a dry run, it stops the
+// provider for the duration of that command.
+func (a *app) runAsStateOwner(cmd *cobra.Command, o *changeOptions, c *config.Config) error {
+	self, err := os.Executable()
+	if err != nil {
+		return cli.Exit(cli.ExitRuntime, fmt.Errorf("locating the current executable: %w", err))
+	}
+	args := []string{cmd.Name()}
+	cmd.Flags().Visit(func(flag *pflag.Flag) {
+		value := flag.Value.String()
+		if flag.Name == planFlag {
+			// The provider's user might not be able to read the file, and the file might change.
+			value = "-"
+		}
+		args = append(args, "--"+flag.Name+"="+value)
+	})
+	// A dropped SSH connection must not leave the provider stopped.
+	signal.Ignore(syscall.SIGHUP, syscall.SIGPIPE)
+	n := retire.Node{Executable: self, Config: c, Manifest: c.Instance().ManifestPath(), Stdin: o.planContent, Log: a.stderr}
+	if o.dryRun {
+		err = n.Run(args, a.stdout, a.stderr)
+	} else {
+		err = n.Restart(cmd.Context(), args, a.stdout, a.stderr)
+	}
+	code := cli.ExitRuntime
+	if exitErr, ok := errors.AsType[*exec.ExitError](err); ok && exitErr.Exited() {
+		code = exitErr.ExitCode()
+	}
+	return cli.Exit(code, err)
+}
