@@ -22,6 +22,7 @@ type Retirement struct {
 	// PlannedAt is the time at which the retirement was generated, in UTC.
 	//
 	// +required
+	// +kubebuilder:validation:Type=string
 	// +kubebuilder:validation:MaxLength=20
 	// +kubebuilder:validation:Pattern=`^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}Z$`
 	PlannedAt report.Time `json:"plannedAt"`

@@ -273,6 +273,8 @@ spec:
                   plannedAt:
                     description: PlannedAt is the time at which the retirement was
                       generated, in UTC.
+                    maxLength: 20
+                    pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}Z$
                     type: string
                   scans:
                     description: |-

@@ -46,10 +46,10 @@ spec:
         operations: [CREATE, UPDATE]
         resources: [kmsrotationplans]
   matchConditions:
-    # Removing an approval requires only permission to edit the plan.
-    - name: is-approved
+    # Removing a retirement requires only permission to edit the plan.
+    - name: has-retirement
       expression: >-
-        object.spec.?retirement.?approvedDigest.hasValue()
+        has(object.spec.retirement)
     - name: changes-retirement
       expression: >-
         oldObject == null || object.spec.retirement != oldObject.spec.?retirement.orValue(null)

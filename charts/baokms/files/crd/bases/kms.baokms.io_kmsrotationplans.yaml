@@ -33,14 +33,14 @@ spec:
     - jsonPath: .status.summary.nodes
       name: Nodes
       type: string
-    - jsonPath: .status.conditions[?(@.type=="Converged")].status
-      name: Converged
-      type: string
-    - jsonPath: .status.conditions[?(@.type=="RewriteSafe")].status
-      name: Rewrite-Safe
+    - jsonPath: .status.conditions[?(@.type=="Ready")].status
+      name: Ready
       type: string
     - jsonPath: .status.summary.retirement
       name: Retirement
+      type: string
+    - jsonPath: .status.summary.next
+      name: Next
       type: string
     - jsonPath: .metadata.creationTimestamp
       name: Age
@@ -49,9 +49,9 @@ spec:
     schema:
       openAPIV3Schema:
         description: |-
-          KMSRotationPlan tracks one rotation of a Transit key across a control plane. It specifies the
-          nodes that must converge and the key versions to retire afterward. The manager reports progress
-          in the status. It never modifies a node; administrators apply the retirement on each node.
+          KMSRotationPlan follows every rotation of one cluster's Transit key. Create one plan per cluster
+          and keep it. The manager reports progress and the next step in the status. It never modifies a
+          node or OpenBao; administrators apply a retirement on each node.
         properties:
           apiVersion:
             description: |-
@@ -71,11 +71,12 @@ spec:
           metadata:
             type: object
           spec:
-            description: Spec is the desired state of the rotation.
+            description: Spec is the desired state of the plan.
             properties:
               nodes:
-                description: Nodes selects the nodes that must converge. A node without
-                  a report prevents convergence.
+                description: |-
+                  Nodes selects the nodes that must converge. A node without a report prevents convergence.
+                  Defaults to the Nodes with the label node-role.kubernetes.io/control-plane.
                 properties:
                   except:
                     description: |-
@@ -157,8 +158,8 @@ spec:
                         || e.values.size() == 0))'
                 type: object
                 x-kubernetes-validations:
-                - message: exactly one of nodes.names and nodes.selector must be specified
-                  rule: has(self.names) != has(self.selector)
+                - message: nodes.names and nodes.selector are mutually exclusive
+                  rule: '!has(self.names) || !has(self.selector)'
               providerName:
                 description: |-
                   ProviderName must match transit.keyIdScope.providerName in the provider configuration. It
@@ -188,305 +189,324 @@ spec:
                     && duration(self) >= duration('1s') && duration(self) <= duration('24h')
               retirement:
                 description: |-
-                  Retirement requests the retirement of old key versions. If unset, the plan is complete when
-                  stored objects can be rewritten.
+                  Retirement approves the removal of old key versions. Generate it with `kubectl baokms retire`.
+                  Setting or changing it requires the approve verb. A completed retirement can stay in the spec
+                  until the next one replaces it.
                 properties:
-                  approvedDigest:
+                  backups:
                     description: |-
-                      ApprovedDigest approves the retirement. Set it to the reviewed value of
-                      status.retirement.digest. Any change to the data covered by the digest invalidates the
-                      approval.
-                    maxLength: 128
+                      Backups states why no backup requires the old versions, for example by naming a change ticket.
+                      It must be a single line that contains a letter or digit.
+                    maxLength: 1024
+                    minLength: 1
                     type: string
-                    x-kubernetes-validations:
-                    - message: approvedDigest must be 'sha256:' followed by 64 lowercase
-                        hexadecimal digits; copy it from status.retirement.digest,
-                        or omit it to withhold approval
-                      rule: self.matches('^sha256:[0-9a-f]{64}$')
                   beforeVersion:
-                    description: |-
-                      BeforeVersion is the lowest Transit version to keep. The retirement removes all lower
-                      versions from every node's registry. It must be at least 2.
+                    description: BeforeVersion is the lowest Transit version to keep.
+                      It must be at least 2.
                     format: int32
                     maximum: 2147483647
                     minimum: 2
                     type: integer
-                  evidence:
-                    description: |-
-                      Evidence shows that the old versions are no longer in use. It is covered by the digest and is
-                      required for approval.
-                    properties:
-                      backups:
-                        description: Backups is a free-form description of how backups
-                          that require the old versions are handled.
-                        maxLength: 1024
-                        minLength: 1
-                        type: string
-                        x-kubernetes-validations:
-                        - message: evidence.backups must contain a letter or digit;
-                            describe how backups that require the old versions are
-                            handled
-                          rule: self.matches('[\\p{L}\\p{N}]')
-                      rewrite:
-                        description: |-
-                          Rewrite is a free-form reference to a record of the completed rewrite, such as a change
-                          ticket.
-                        maxLength: 1024
-                        minLength: 1
-                        type: string
-                        x-kubernetes-validations:
-                        - message: evidence.rewrite must contain a letter or digit;
-                            reference a record of the completed rewrite
-                          rule: self.matches('[\\p{L}\\p{N}]')
-                      rewriteStartedAt:
-                        description: |-
-                          RewriteStartedAt is the time at which the rewrite of all encrypted objects started. It must
-                          not be earlier than status.retirement.evidenceFrom.
-                        format: date-time
-                        type: string
-                      scans:
-                        description: |-
-                          Scans contains one scan, taken after the rewrite, of each etcd cluster that the API servers
-                          use.
-                        items:
+                  digest:
+                    description: Digest is a checksum of the provider name and the
+                      other fields, which detects edits.
+                    maxLength: 71
+                    pattern: ^sha256:[0-9a-f]{64}$
+                    type: string
+                  nodes:
+                    description: Nodes contains the approved change of each node.
+                    items:
+                      description: Node is the approved change to one node's registry.
+                      properties:
+                        activeKeyIDHash:
+                          description: ActiveKeyIDHash is the hash of the key_id that
+                            the node uses for encryption.
+                          maxLength: 128
+                          type: string
+                        fingerprint:
                           description: |-
-                            Scan summarizes the key versions used in an etcd snapshot, as printed by `bao-kms-manager
-                            evidence --output evidence`. Because etcd records no timestamps, the revision determines whether
-                            a scan is recent enough.
-                          properties:
-                            afterRevision:
-                              description: |-
-                                AfterRevision is the revision of the scanned etcd cluster at or after
-                                status.retirement.evidenceFrom. An administrator must set it if that cluster does not store
-                                this plan.
-                              format: int64
-                              minimum: 1
-                              type: integer
-                            encryptionConfigSHA256:
-                              description: |-
-                                EncryptionConfigSHA256 is the checksum of the EncryptionConfiguration that determined which
-                                resources must be encrypted. If it is empty, unprotected includes plaintext only for Secrets
-                                and for the resources in needs.
-                              maxLength: 64
-                              type: string
-                            incomplete:
-                              description: |-
-                                Incomplete is the reason why the source might lack stored objects. A scan that sets it cannot
-                                justify a retirement.
-                              maxLength: 1024
-                              type: string
-                            needs:
-                              description: Needs counts the objects encrypted through
-                                bao-kms-provider, by key version and resource.
-                              items:
-                                description: ScanNeed counts the objects of one resource
-                                  that require one Transit key version.
-                                properties:
-                                  keyIDHash:
-                                    description: KeyIDHash is the hash of the key_id,
-                                      in the same format as status.activeKeyIDHash.
-                                    maxLength: 128
-                                    minLength: 1
-                                    type: string
-                                  live:
-                                    description: Live is the number of objects whose
-                                      current revision requires the key version.
-                                    format: int64
-                                    minimum: 0
-                                    type: integer
-                                  providerName:
-                                    description: ProviderName is the name of the provider
-                                      in the EncryptionConfiguration.
-                                    maxLength: 1024
-                                    minLength: 1
-                                    type: string
-                                  resource:
-                                    description: Resource is the resource name used
-                                      in etcd keys, for example secrets or example.org/things.
-                                    maxLength: 512
-                                    pattern: ^[a-z0-9][-a-z0-9./]*$
-                                    type: string
-                                  retained:
-                                    description: Retained is the number of older,
-                                      uncompacted revisions that require the key version.
-                                    format: int64
-                                    minimum: 0
-                                    type: integer
-                                  transitVersion:
-                                    description: TransitVersion is the Transit key
-                                      version.
-                                    format: int32
-                                    maximum: 2147483647
-                                    minimum: 1
-                                    type: integer
-                                required:
-                                - keyIDHash
-                                - live
-                                - providerName
-                                - resource
-                                - retained
-                                - transitVersion
-                                type: object
-                              maxItems: 2048
-                              type: array
-                              x-kubernetes-list-type: atomic
-                            outsidePrefix:
-                              description: |-
-                                OutsidePrefix counts the values outside the prefix that were encrypted through
-                                bao-kms-provider, for example by another API server that shares the etcd cluster.
-                              items:
-                                description: ScanKey counts the stored values that
-                                  require one Transit key version.
-                                properties:
-                                  keyIDHash:
-                                    description: KeyIDHash is the hash of the key_id,
-                                      in the same format as status.activeKeyIDHash.
-                                    maxLength: 128
-                                    minLength: 1
-                                    type: string
-                                  live:
-                                    description: Live is the number of current values.
-                                    format: int64
-                                    minimum: 0
-                                    type: integer
-                                  providerName:
-                                    description: ProviderName is the name of the provider
-                                      in the EncryptionConfiguration.
-                                    maxLength: 1024
-                                    minLength: 1
-                                    type: string
-                                  retained:
-                                    description: Retained is the number of older,
-                                      uncompacted revisions.
-                                    format: int64
-                                    minimum: 0
-                                    type: integer
-                                  transitVersion:
-                                    description: TransitVersion is the Transit key
-                                      version.
-                                    format: int32
-                                    maximum: 2147483647
-                                    minimum: 1
-                                    type: integer
-                                required:
-                                - keyIDHash
-                                - live
-                                - providerName
-                                - retained
-                                - transitVersion
-                                type: object
-                              maxItems: 2048
-                              type: array
-                              x-kubernetes-list-type: atomic
-                            plans:
-                              description: Plans lists the names of the KMSRotationPlans
-                                stored in the snapshot.
-                              items:
-                                maxLength: 253
+                            Fingerprint is the provider's configuration fingerprint, which identifies the cluster and its
+                            Transit key.
+                          maxLength: 128
+                          type: string
+                        inMemory:
+                          description: |-
+                            InMemory is true if the provider runs with state.mode memory. Such a node has no state hashes,
+                            and applies the retirement through the state.retiredBefore setting.
+                          type: boolean
+                        name:
+                          description: Name is the name of the node.
+                          maxLength: 253
+                          minLength: 1
+                          type: string
+                        nextStateHash:
+                          description: |-
+                            NextStateHash is the registry hash after the retirement. It equals stateHash if there is
+                            nothing to remove.
+                          maxLength: 71
+                          type: string
+                        removedVersions:
+                          description: |-
+                            RemovedVersions lists the Transit versions to remove, in ascending order. It is empty if the
+                            node has already removed them.
+                          items:
+                            format: int32
+                            maximum: 2147483647
+                            minimum: 1
+                            type: integer
+                          maxItems: 8192
+                          type: array
+                          x-kubernetes-list-type: atomic
+                        stateHash:
+                          description: StateHash is the registry hash before the retirement.
+                          maxLength: 71
+                          type: string
+                      required:
+                      - activeKeyIDHash
+                      - fingerprint
+                      - name
+                      type: object
+                    maxItems: 1000
+                    minItems: 1
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  plannedAt:
+                    description: PlannedAt is the time at which the retirement was
+                      generated, in UTC.
+                    maxLength: 20
+                    pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}Z$
+                    type: string
+                  scans:
+                    description: |-
+                      Scans contains one scan of each etcd cluster that the API servers use. The manager rejects a
+                      retirement without scans.
+                    items:
+                      description: |-
+                        Scan summarizes the key versions used in an etcd snapshot. Because etcd records no timestamps,
+                        the revision determines whether a scan is recent enough.
+                      properties:
+                        afterRevision:
+                          description: |-
+                            AfterRevision is a revision that the scanned etcd cluster had after the raised
+                            min_encryption_version settled. It dates the scan of a cluster that does not store this plan,
+                            and must not exceed revision.
+                          format: int64
+                          minimum: 1
+                          type: integer
+                        encryptionConfigSHA256:
+                          description: |-
+                            EncryptionConfigSHA256 is the checksum of the EncryptionConfiguration that determined which
+                            resources must be encrypted. If it is empty, unprotected includes plaintext only for Secrets
+                            and for the resources in needs.
+                          maxLength: 64
+                          type: string
+                        incomplete:
+                          description: |-
+                            Incomplete is the reason why the source might lack stored objects. A scan that sets it cannot
+                            justify a retirement.
+                          maxLength: 1024
+                          type: string
+                        needs:
+                          description: Needs counts the objects encrypted through
+                            bao-kms-provider, by key version and resource.
+                          items:
+                            description: ScanNeed counts the objects of one resource
+                              that require one Transit key version.
+                            properties:
+                              keyIDHash:
+                                description: KeyIDHash is the hash of the key_id,
+                                  in the same format as status.activeKeyIDHash.
+                                maxLength: 128
                                 minLength: 1
                                 type: string
-                              maxItems: 1024
-                              type: array
-                              x-kubernetes-list-type: set
-                            prefix:
-                              description: |-
-                                Prefix is the etcd key prefix to which needs and unprotected are limited. If it is empty, they
-                                include every prefix.
-                              maxLength: 512
-                              type: string
-                            revision:
-                              description: Revision is the etcd revision at which
-                                the snapshot was taken.
-                              format: int64
-                              minimum: 1
-                              type: integer
-                            sha256:
-                              description: SHA256 is the checksum of the scanned database,
-                                as 64 lowercase hexadecimal digits.
-                              maxLength: 64
-                              type: string
-                              x-kubernetes-validations:
-                              - message: sha256 must be 64 lowercase hexadecimal digits;
-                                  use the snapshot checksum printed by `bao-kms-manager
-                                  evidence`
-                                rule: self.matches('^[0-9a-f]{64}$')
-                            source:
-                              description: Source is the kind of data that was scanned,
-                                for example etcd-snapshot or kine-sqlite.
-                              maxLength: 64
-                              type: string
-                            unknown:
-                              description: |-
-                                Unknown is the number of objects with an unrecognized encryption format. Such objects might
-                                require any key version.
-                              format: int64
-                              minimum: 0
-                              type: integer
-                            unprotected:
-                              description: |-
-                                Unprotected counts the objects that should be encrypted but are stored in plaintext, and the
-                                objects that another provider encrypted.
-                              items:
-                                description: ScanUnprotected counts the objects of
-                                  one resource that bao-kms-provider did not encrypt.
-                                properties:
-                                  encryption:
-                                    description: |-
-                                      Encryption is identity for plaintext, or the type of the other provider: aescbc, aesgcm,
-                                      secretbox, kms-v1 or kms-v2.
-                                    maxLength: 64
-                                    minLength: 1
-                                    type: string
-                                  live:
-                                    description: Live is the number of current objects.
-                                    format: int64
-                                    minimum: 0
-                                    type: integer
-                                  resource:
-                                    description: Resource is the resource name used
-                                      in etcd keys, for example secrets or example.org/things.
-                                    maxLength: 512
-                                    pattern: ^[a-z0-9][-a-z0-9./]*$
-                                    type: string
-                                  retained:
-                                    description: Retained is the number of older,
-                                      uncompacted revisions.
-                                    format: int64
-                                    minimum: 0
-                                    type: integer
-                                required:
-                                - encryption
-                                - live
-                                - resource
-                                - retained
-                                type: object
-                              maxItems: 2048
-                              type: array
-                              x-kubernetes-list-type: atomic
-                          required:
-                          - revision
-                          - sha256
-                          type: object
-                        maxItems: 16
-                        type: array
-                        x-kubernetes-list-type: atomic
-                    required:
-                    - backups
-                    - rewrite
-                    - rewriteStartedAt
-                    type: object
+                              live:
+                                description: Live is the number of objects whose current
+                                  revision requires the key version.
+                                format: int64
+                                minimum: 0
+                                type: integer
+                              providerName:
+                                description: ProviderName is the name of the provider
+                                  in the EncryptionConfiguration.
+                                maxLength: 1024
+                                minLength: 1
+                                type: string
+                              resource:
+                                description: Resource is the resource name used in
+                                  etcd keys, for example secrets or example.org/things.
+                                maxLength: 512
+                                pattern: ^[a-z0-9][-a-z0-9./]*$
+                                type: string
+                              retained:
+                                description: Retained is the number of older, uncompacted
+                                  revisions that require the key version.
+                                format: int64
+                                minimum: 0
+                                type: integer
+                              transitVersion:
+                                description: TransitVersion is the Transit key version.
+                                format: int32
+                                maximum: 2147483647
+                                minimum: 1
+                                type: integer
+                            required:
+                            - keyIDHash
+                            - live
+                            - providerName
+                            - resource
+                            - retained
+                            - transitVersion
+                            type: object
+                          maxItems: 2048
+                          type: array
+                          x-kubernetes-list-type: atomic
+                        outsidePrefix:
+                          description: |-
+                            OutsidePrefix counts the values outside the prefix that were encrypted through
+                            bao-kms-provider, for example by another API server that shares the etcd cluster.
+                          items:
+                            description: ScanKey counts the stored values that require
+                              one Transit key version.
+                            properties:
+                              keyIDHash:
+                                description: KeyIDHash is the hash of the key_id,
+                                  in the same format as status.activeKeyIDHash.
+                                maxLength: 128
+                                minLength: 1
+                                type: string
+                              live:
+                                description: Live is the number of current values.
+                                format: int64
+                                minimum: 0
+                                type: integer
+                              providerName:
+                                description: ProviderName is the name of the provider
+                                  in the EncryptionConfiguration.
+                                maxLength: 1024
+                                minLength: 1
+                                type: string
+                              retained:
+                                description: Retained is the number of older, uncompacted
+                                  revisions.
+                                format: int64
+                                minimum: 0
+                                type: integer
+                              transitVersion:
+                                description: TransitVersion is the Transit key version.
+                                format: int32
+                                maximum: 2147483647
+                                minimum: 1
+                                type: integer
+                            required:
+                            - keyIDHash
+                            - live
+                            - providerName
+                            - retained
+                            - transitVersion
+                            type: object
+                          maxItems: 2048
+                          type: array
+                          x-kubernetes-list-type: atomic
+                        plans:
+                          description: Plans lists the names of the KMSRotationPlans
+                            stored in the snapshot.
+                          items:
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                          maxItems: 1024
+                          type: array
+                          x-kubernetes-list-type: set
+                        prefix:
+                          description: |-
+                            Prefix is the etcd key prefix to which needs and unprotected are limited. If it is empty, they
+                            include every prefix.
+                          maxLength: 512
+                          type: string
+                        revision:
+                          description: Revision is the etcd revision at which the
+                            snapshot was taken.
+                          format: int64
+                          minimum: 1
+                          type: integer
+                        sha256:
+                          description: SHA256 is the checksum of the scanned database,
+                            as 64 lowercase hexadecimal digits.
+                          maxLength: 64
+                          pattern: ^[0-9a-f]{64}$
+                          type: string
+                        source:
+                          description: Source is the kind of data that was scanned,
+                            for example etcd-snapshot or kine-sqlite.
+                          maxLength: 64
+                          type: string
+                        unknown:
+                          description: |-
+                            Unknown is the number of objects with an unrecognized encryption format. Such objects might
+                            require any key version.
+                          format: int64
+                          minimum: 0
+                          type: integer
+                        unprotected:
+                          description: |-
+                            Unprotected counts the objects that should be encrypted but are stored in plaintext, and the
+                            objects that another provider encrypted.
+                          items:
+                            description: ScanUnprotected counts the objects of one
+                              resource that bao-kms-provider did not encrypt.
+                            properties:
+                              encryption:
+                                description: |-
+                                  Encryption is identity for plaintext, or the type of the other provider: aescbc, aesgcm,
+                                  secretbox, kms-v1 or kms-v2.
+                                maxLength: 64
+                                minLength: 1
+                                type: string
+                              live:
+                                description: Live is the number of current objects.
+                                format: int64
+                                minimum: 0
+                                type: integer
+                              resource:
+                                description: Resource is the resource name used in
+                                  etcd keys, for example secrets or example.org/things.
+                                maxLength: 512
+                                pattern: ^[a-z0-9][-a-z0-9./]*$
+                                type: string
+                              retained:
+                                description: Retained is the number of older, uncompacted
+                                  revisions.
+                                format: int64
+                                minimum: 0
+                                type: integer
+                            required:
+                            - encryption
+                            - live
+                            - resource
+                            - retained
+                            type: object
+                          maxItems: 2048
+                          type: array
+                          x-kubernetes-list-type: atomic
+                      required:
+                      - revision
+                      - sha256
+                      type: object
+                    maxItems: 16
+                    type: array
+                    x-kubernetes-list-type: atomic
                 required:
+                - backups
                 - beforeVersion
+                - digest
+                - nodes
+                - plannedAt
                 type: object
-                x-kubernetes-validations:
-                - message: approvedDigest requires evidence; specify evidence.rewriteStartedAt,
-                    evidence.rewrite and evidence.backups
-                  rule: '!has(self.approvedDigest) || has(self.evidence)'
               rewrite:
                 description: |-
-                  Rewrite configures automatic re-encryption of stored objects. If unset, the manager starts no
-                  rewrite. It requires Kubernetes 1.37 or later, and the plan must be in the cluster that
-                  stores the objects.
+                  Rewrite lists the resources to re-encrypt after every rotation. The manager rewrites them on
+                  Kubernetes 1.37 or later if the plan is in the cluster that stores them. Otherwise status.next
+                  gives the command to run. If unset, the manager starts no rewrite.
                 properties:
                   etcdQuotaBytes:
                     description: |-
@@ -499,29 +519,21 @@ spec:
                   resources:
                     description: |-
                       Resources lists between 1 and 64 unique encrypted resources in the format printed by
-                      `bao-kms-manager evidence`, for example secrets or example.org/things.
+                      `kubectl baokms evidence`, for example secrets or example.org/things.
                     items:
                       maxLength: 317
                       minLength: 1
                       type: string
                       x-kubernetes-validations:
                       - message: rewrite.resources must use the format printed by
-                          `bao-kms-manager evidence`, such as secrets or example.org/things
+                          `kubectl baokms evidence`, such as secrets or example.org/things
                         rule: self.matches('^[a-z0-9.-]+(/[a-z0-9-]+)?$')
                     maxItems: 64
                     minItems: 1
                     type: array
                     x-kubernetes-list-type: set
-                  start:
-                    description: |-
-                      Start specifies when the rewrite starts. The only supported value is WhenSafe, which waits
-                      for the RewriteSafe condition to become True.
-                    enum:
-                    - WhenSafe
-                    type: string
                 required:
                 - resources
-                - start
                 type: object
               settleTime:
                 default: 5m
@@ -537,28 +549,14 @@ spec:
                     5m or 1h30m
                   rule: self.matches('^([0-9]{1,6}([.][0-9]{1,3})?(h|m|s|ms)){1,4}$')
                     && duration(self) <= duration('168h')
-              targetTransitVersion:
-                description: |-
-                  TargetTransitVersion is the Transit key version that all nodes must use. If unset, the nodes
-                  can converge on any version.
-                format: int32
-                maximum: 2147483647
-                minimum: 1
-                type: integer
             required:
-            - nodes
             - providerName
             type: object
-            x-kubernetes-validations:
-            - message: retirement.beforeVersion must be less than or equal to targetTransitVersion;
-                a higher value would retire the target version
-              rule: '!has(self.retirement) || !has(self.targetTransitVersion) || self.retirement.beforeVersion
-                <= self.targetTransitVersion'
           status:
             default:
               observedGeneration: -1
             description: |-
-              Status is the observed state of the rotation. Only the manager writes it. Its
+              Status is the observed state of the plan. Only the manager writes it. Its
               observedGeneration defaults to -1 so that clients wait for the first reconciliation.
             properties:
               activeKeyIDHash:
@@ -574,9 +572,9 @@ spec:
               conditions:
                 description: |-
                   Conditions describe the state of the plan. The types are NodesReporting, Converged,
-                  APIServersAgree, RewriteSafe, Rewritten, PreflightPassed, RetirementPlanned,
-                  RetirementApproved, RetirementApplied, Degraded and Ready. Each message identifies the
-                  affected nodes and the next step.
+                  APIServersAgree, RewriteSafe, PreflightPassed, MinimumSafe, Reconciling, Stalled and Ready.
+                  Exactly one of the last three is True. Rewritten and Retired are present if the spec requests
+                  a rewrite or a retirement.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.
@@ -640,28 +638,152 @@ spec:
                   period of convergence.
                 format: date-time
                 type: string
-              newestKey:
+              encryptionMinimum:
                 description: |-
-                  NewestKey is the newest key that all nodes have used at the same time. The manager uses it to
-                  detect a node that regresses to an older key.
+                  EncryptionMinimum tracks a raised min_encryption_version, which must settle before a scan of
+                  etcd can justify a retirement.
                 properties:
-                  firstSeen:
-                    description: FirstSeen is the time at which all nodes were first
-                      observed using the key.
+                  revision:
+                    description: |-
+                      Revision is the revision that a scan of the etcd cluster storing this plan must exceed. It is
+                      set immediately after the minimum has settled.
+                    format: int64
+                    type: integer
+                  scanAfter:
+                    description: ScanAfter is the time at which the minimum settles.
+                      A retirement must not be planned earlier.
                     format: date-time
                     type: string
-                  keyIDHash:
-                    description: KeyIDHash is the hash of the key_id.
+                  settled:
+                    description: Settled is true once no API server can write with
+                      a lower version.
+                    type: boolean
+                  since:
+                    description: Since is the time since which the nodes have been
+                      converged with this minimum.
+                    format: date-time
                     type: string
-                  transitVersion:
-                    description: TransitVersion is the Transit key version.
+                  version:
+                    description: Version is the lowest Transit version with which
+                      OpenBao encrypts.
                     format: int32
                     type: integer
                 required:
-                - firstSeen
-                - keyIDHash
-                - transitVersion
+                - scanAfter
+                - since
+                - version
                 type: object
+              history:
+                description: History lists the last 10 keys that all nodes have used,
+                  newest first.
+                items:
+                  description: KeyRecord is the history of one key. All times are
+                    those of the manager's observations.
+                  properties:
+                    activatedAt:
+                      description: ActivatedAt is the time at which all nodes first
+                        used the key.
+                      format: date-time
+                      type: string
+                    keyIDHash:
+                      description: KeyIDHash is the hash of the key_id.
+                      type: string
+                    retiredAt:
+                      description: RetiredAt is the time at which a retirement of
+                        the key completed.
+                      format: date-time
+                      type: string
+                    rewrittenAt:
+                      description: RewrittenAt is the time at which the requested
+                        rewrite with the key first finished.
+                      format: date-time
+                      type: string
+                    settledAt:
+                      description: SettledAt is the time at which a rewrite with the
+                        key first became safe.
+                      format: date-time
+                      type: string
+                    transitVersion:
+                      description: TransitVersion is the Transit key version.
+                      format: int32
+                      type: integer
+                  required:
+                  - activatedAt
+                  - keyIDHash
+                  - transitVersion
+                  type: object
+                type: array
+                x-kubernetes-list-type: atomic
+              lapsedDigests:
+                description: |-
+                  LapsedDigests identifies the last 16 retirements that lapsed or were withdrawn, newest first.
+                  The manager does not accept them again.
+                items:
+                  type: string
+                type: array
+                x-kubernetes-list-type: atomic
+              next:
+                description: Next is the next step.
+                properties:
+                  action:
+                    description: Action identifies the step.
+                    enum:
+                    - None
+                    - Wait
+                    - Investigate
+                    - ConfirmEncryption
+                    - Rewrite
+                    - RetryRewrite
+                    - RaiseMinEncryptionVersion
+                    - PlanRetirement
+                    - ApplyRetirement
+                    - ConfigureRetirement
+                    - RaiseMinDecryptionVersion
+                    - LowerMinDecryptionVersion
+                    type: string
+                  command:
+                    description: |-
+                      Command performs the step in a POSIX shell. It refers to the plan's manifest as plan.yaml, and
+                      to values that the manager does not know as environment variables.
+                    type: string
+                  message:
+                    description: Message explains the step.
+                    type: string
+                  node:
+                    description: Node is the node on which to perform the step, as
+                      root.
+                    type: string
+                  notBefore:
+                    description: NotBefore is the expected end of a wait, if it is
+                      known.
+                    format: date-time
+                    type: string
+                  reason:
+                    description: Reason is a code for the cause of the step, usually
+                      the reason of a condition.
+                    type: string
+                  since:
+                    description: Since is the time since which the step has had this
+                      reason.
+                    format: date-time
+                    type: string
+                  waitingFor:
+                    description: |-
+                      WaitingFor is Time, Operator or Repair. It is Nothing if the plan is ready, in which case the
+                      step is optional.
+                    enum:
+                    - Nothing
+                    - Time
+                    - Operator
+                    - Repair
+                    type: string
+                required:
+                - action
+                - message
+                - reason
+                - waitingFor
+                type: object
+                x-kubernetes-map-type: atomic
               nodes:
                 description: Nodes contains the status of each node in the plan, sorted
                   by name.
@@ -692,6 +814,11 @@ spec:
                     name:
                       description: Name is the name of the node.
                       type: string
+                    oldestVersion:
+                      description: OldestVersion is the lowest Transit key version
+                        that the node retains for decryption.
+                      format: int32
+                      type: integer
                     pending:
                       description: Pending describes the key version that is awaiting
                         promotion, if any.
@@ -763,26 +890,22 @@ spec:
                       type: array
                       x-kubernetes-list-type: atomic
                     retirement:
-                      description: Retirement reports the node's retirement progress.
-                        It is unset if no retirement is requested.
+                      description: |-
+                        Retirement reports the node's progress with spec.retirement. Without an unfinished retirement,
+                        it previews the removal of all versions below the active one, if there are any.
                       properties:
                         activeKeyIDHash:
                           description: ActiveKeyIDHash is the hash of the key_id that
                             was active when the retirement was planned.
                           type: string
-                        command:
-                          description: |-
-                            Command applies the retirement when run as root on the node. It stops the provider, applies
-                            the change and waits until the provider is serving again. It is set only while the retirement
-                            is approved and the node has not applied it.
-                          type: string
+                        beforeVersion:
+                          description: BeforeVersion is the lowest Transit version
+                            that the retirement keeps.
+                          format: int32
+                          type: integer
                         nextStateHash:
                           description: NextStateHash is the registry hash after the
                             retirement.
-                          type: string
-                        problem:
-                          description: Problem explains why the node has no retirement
-                            plan.
                           type: string
                         removedVersions:
                           description: RemovedVersions lists the Transit versions
@@ -794,7 +917,7 @@ spec:
                           x-kubernetes-list-type: atomic
                         state:
                           description: State is Planned, Applied or Changed. It is
-                            unset if the node has no retirement plan.
+                            unset in a preview.
                           enum:
                           - Planned
                           - Applied
@@ -840,75 +963,57 @@ spec:
                 - Observing
                 - Rotating
                 - Settling
-                - RewriteSafe
-                - AwaitingReview
-                - Approved
-                - Applying
-                - Retired
+                - Rewriting
+                - Retiring
+                - Steady
                 - Degraded
                 type: string
+              retiredBefore:
+                description: |-
+                  RetiredBefore is the beforeVersion of the latest retirement that completed or that preceded
+                  this plan, or 1 if there is none. Removing this or a later version requires an approval.
+                format: int32
+                type: integer
               retirement:
                 description: Retirement reports the progress of the retirement.
                 properties:
-                  approvedDigest:
-                    description: |-
-                      ApprovedDigest is the most recently accepted approval. It is retained for as long as
-                      spec.retirement.approvedDigest has this value.
-                    type: string
                   beforeVersion:
                     description: BeforeVersion is the spec.retirement.beforeVersion
                       that this status describes.
                     format: int32
                     type: integer
-                  changedNodes:
-                    description: |-
-                      ChangedNodes lists the nodes that changed their retirement plan, joined or left since the
-                      approval. It is empty while the approval is valid.
-                    items:
-                      type: string
-                    type: array
-                    x-kubernetes-list-type: set
                   digest:
-                    description: |-
-                      Digest covers the provider name, beforeVersion, plannedAt, the evidence and every node's
-                      plan. To approve the retirement, copy it to spec.retirement.approvedDigest. It is unset until
-                      the evidence is valid and every node has a plan.
+                    description: Digest is the spec.retirement.digest that this status
+                      describes.
                     type: string
-                  evidenceFrom:
-                    description: |-
-                      EvidenceFrom is the earliest start time of a rewrite that is accepted as evidence. It is set
-                      once OpenBao rejects encryption with the versions being retired and no API server uses them.
-                    format: date-time
+                  message:
+                    description: Message describes the reason.
                     type: string
-                  evidenceRevision:
-                    description: |-
-                      EvidenceRevision is the revision that a scan of the etcd cluster storing this plan must
-                      exceed to be accepted. It is set immediately after evidenceFrom and is cleared with it.
-                    format: int64
-                    type: integer
                   nodesApplied:
-                    description: NodesApplied is the number of nodes that have applied
-                      the retirement.
+                    description: NodesApplied is the number of nodes that retain no
+                      version below beforeVersion.
                     format: int32
                     type: integer
-                  nodesPlanned:
-                    description: NodesPlanned is the number of nodes that have planned
-                      or applied the retirement.
-                    format: int32
-                    type: integer
-                  plannedAt:
-                    description: |-
-                      PlannedAt is the time since which every node has had its current retirement plan, whether
-                      applied or not.
-                    format: date-time
+                  reason:
+                    description: Reason is a code that explains the state. It is unset
+                      if the manager accepted the scans.
+                    type: string
+                  state:
+                    description: State is Pending, Approved, Completed, Lapsed or
+                      Invalid.
+                    enum:
+                    - Pending
+                    - Approved
+                    - Completed
+                    - Lapsed
+                    - Invalid
                     type: string
                 required:
                 - nodesApplied
-                - nodesPlanned
                 type: object
               rewrite:
-                description: Rewrite reports the progress of the rewrite that the
-                  manager started.
+                description: Rewrite reports the progress of spec.rewrite for the
+                  current key.
                 properties:
                   endedAt:
                     description: EndedAt is the time by which every migration had
@@ -916,8 +1021,8 @@ spec:
                     format: date-time
                     type: string
                   resources:
-                    description: Resources lists the requested resources that have
-                      a migration or cannot be migrated.
+                    description: Resources lists the requested resources, except those
+                      whose rewrite is waiting to start.
                     items:
                       description: ResourceRewrite reports the rewrite progress of
                         one resource.
@@ -928,7 +1033,9 @@ spec:
                             migrated.
                           type: string
                         migration:
-                          description: Migration is the name of the StorageVersionMigration.
+                          description: |-
+                            Migration is the name of the StorageVersionMigration. It is unset if an administrator rewrote
+                            the resource.
                           type: string
                         resource:
                           description: Resource is the name from spec.rewrite.resources.
@@ -951,9 +1058,8 @@ spec:
                     - resource
                     x-kubernetes-list-type: map
                   startedAt:
-                    description: |-
-                      StartedAt is the time at which the rewrite started. Use it as
-                      spec.retirement.evidence.rewriteStartedAt.
+                    description: StartedAt is the time at which the manager started
+                      or first observed the rewrite.
                     format: date-time
                     type: string
                 type: object
@@ -964,24 +1070,40 @@ spec:
                   be raised in OpenBao, which requires separate evidence.
                 format: date-time
                 type: string
+              safeMinDecryptionVersion:
+                description: |-
+                  SafeMinDecryptionVersion is the highest min_decryption_version that all current nodes
+                  tolerate. It is set only while the MinimumSafe condition is True.
+                format: int32
+                type: integer
               summary:
                 description: Summary contains values for the columns of kubectl get.
                 properties:
+                  next:
+                    description: Next abbreviates the next step, for example "ApplyRetirement
+                      on cp-2".
+                    type: string
                   nodes:
                     description: Nodes is the number of converged nodes out of the
                       total, for example "2/3".
                     type: string
                   retirement:
                     description: |-
-                      Retirement describes retirement progress, for example "planned" or "2/3 applied". It is empty
+                      Retirement describes retirement progress, for example "lapsed" or "2/3 applied". It is empty
                       if no retirement is requested.
                     type: string
                 type: object
               validUntil:
                 description: |-
                   ValidUntil is the time after which this status must be treated as stale. The manager renews
-                  it periodically. It is unset in the Retired phase, which does not expire.
+                  it periodically.
                 format: date-time
+                type: string
+              verifiedConfigurationHash:
+                description: |-
+                  VerifiedConfigurationHash identifies the EncryptionConfiguration with which an API server was
+                  observed to encrypt through this provider. API servers that have loaded it need not repeat
+                  that proof.
                 type: string
             type: object
         required:
