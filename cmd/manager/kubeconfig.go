@@ -60,8 +60,11 @@ func (c *kubeconfigFlags) loadConfig() (*rest.Config, string, error) {
 	return config, namespace, nil
 }
 
-// newReader returns an uncached client for the manager's custom resources.
-func (c *kubeconfigFlags) newReader() (client.Reader, error) {
+// newReader is newClient for commands that only read.
+func (c *kubeconfigFlags) newReader() (client.Reader, error) { return c.newClient() }
+
+// newClient returns an uncached client for the manager's custom resources.
+func (c *kubeconfigFlags) newClient() (client.Client, error) {
 	config, _, err := c.loadConfig()
 	if err != nil {
 		return nil, err
@@ -72,9 +75,9 @@ func (c *kubeconfigFlags) newReader() (client.Reader, error) {
 	if err := v1alpha1.AddToScheme(scheme); err != nil {
 		return nil, err
 	}
-	reader, err := client.New(config, client.Options{Scheme: scheme})
+	cluster, err := client.New(config, client.Options{Scheme: scheme})
 	if err != nil {
 		return nil, runtimeError(fmt.Errorf("creating the Kubernetes client: %w", err))
 	}
-	return reader, nil
+	return cluster, nil
 }

@@ -14,13 +14,13 @@ func manSections(cmd *cobra.Command) cli.ManSections {
 	isRoot := path == ""
 	usesCluster := isRoot || cmd.Flags().Lookup("kubeconfig") != nil
 	var s cli.ManSections
-	if isRoot || strings.HasPrefix(path, "plan ") {
+	if isRoot || path == "status" {
 		s.ExitStatus = append(s.ExitStatus,
-			cli.ManEntry{Name: "4", Text: "a condition is not met, there is nothing to review, or a file was modified"})
+			cli.ManEntry{Name: "4", Text: "a required condition or version was not reached"})
 	}
 	if path == "rewrite" {
 		s.ExitStatus = append(s.ExitStatus,
-			cli.ManEntry{Name: "4", Text: "a KMSRotationPlan is not RewriteSafe, etcd has too little space, or admission changes an object"})
+			cli.ManEntry{Name: "4", Text: "a rotation has not settled, etcd has too little space, or admission changes an object"})
 	}
 	if usesCluster {
 		s.ExitStatus = append(s.ExitStatus, cli.ManEntry{Name: "5", Text: "the cluster is unreachable or rejected a request"})

@@ -3,22 +3,16 @@ package main
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
-	"strings"
-	"time"
 
 	"github.com/go-logr/logr"
 	"github.com/spf13/cobra"
-	"k8s.io/apimachinery/pkg/api/meta"
 	apiresource "k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/klog/v2"
 
-	"github.com/baokms/baokms/api/v1alpha1"
 	"github.com/baokms/baokms/internal/cli"
-	"github.com/baokms/baokms/internal/controller/kmsrotationplan/view"
 	"github.com/baokms/baokms/internal/rewrite"
 )
 
@@ -42,9 +36,10 @@ example.org/things) or a kubectl name (deployments.apps). You need permission to
 get, list and patch it in all namespaces, to get /metrics, and to list
 KMSRotationPlans and KMSNodeReports if their CRDs are installed.
 
-The command starts only if every KMSRotationPlan for this cluster's keys is
-RewriteSafe or Retired. Without a plan there is no such check: wait until every
-node uses the new key, then wait five more minutes.
+The command starts only if the cluster's KMSRotationPlan is RewriteSafe and the
+node reports show no rotation in progress. It records its success in the plan,
+which requires permission to get and patch the plan. Without a plan, wait until
+every node has used the new key for five minutes.
 
 Objects that the API server rejects are reported and skipped. You can interrupt
 the command at any time and run it again to resume. Afterward, run
@@ -54,6 +49,10 @@ the command at any time and run it again to resume. Afterward, run
 
   # Limit the load on a cluster whose etcd has a larger quota
   bao-kms-manager rewrite --rate 50 --etcd-quota 8Gi secrets
+
+  # Rewrite a cluster whose plan is in a management cluster
+  bao-kms-manager rewrite secrets --context workload-a \
+    --plan workload-a --plan-context management
 
   # Use resource names from the evidence command
   bao-kms-manager rewrite services/specs example.org/things`,
@@ -67,8 +66,14 @@ the command at any time and run it again to resume. Afterward, run
 	flags.UintVar(&run.options.Rate, "rate", 500, "maximum `number` of objects per second, or 0 for no limit")
 	flags.Func("etcd-quota", "etcd's --quota-backend-bytes as a `size` such as 8Gi (default from kubeadm's etcd pods, or 2Gi)", run.setQuota)
 	flags.BoolVar(&run.skipSpaceCheck, "skip-space-check", false, "do not check the database size or pause for compaction")
-	flags.BoolVar(&run.ignorePlans, "ignore-plans", false, "start even if a KMSRotationPlan is not RewriteSafe or cannot be read")
+	flags.BoolVar(&run.ignorePlans, "ignore-plans", false, "do not check plans and node reports, or record the rewrite")
+	flags.StringVar(&run.planName, "plan", "", "`name` of the cluster's KMSRotationPlan (default the plans of the cluster's own nodes)")
+	flags.StringVar(&run.planCluster.overrides.CurrentContext, "plan-context", "", "context `name` of the cluster that stores --plan")
+	flags.StringVar(&run.planCluster.kubeconfig, "plan-kubeconfig", "", "kubeconfig `file` of the cluster that stores --plan")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if run.hasPlanCluster() && run.planName == "" {
+			return cli.UsageError("--plan-context and --plan-kubeconfig require --plan")
+		}
 		ctx := klog.NewContext(cmd.Context(), logr.Discard()) // client-go would log errors that are also returned
 		if err := run.createRewriter(); err != nil {
 			return err
@@ -97,7 +102,7 @@ func (r *rewriteRun) createRewriter() error {
 	return runtimeError(err)
 }
 
-// rewriteResources resolves the names, checks the plans and runs the rewrite.
+// rewriteResources resolves the names, checks the plans, runs the rewrite and records it.
 func (r *rewriteRun) rewriteResources(ctx context.Context, names []string) error {
 	served, discoveryErr := r.rewriter.DiscoverResources(ctx)
 	if len(served) == 0 {
@@ -107,10 +112,11 @@ func (r *rewriteRun) rewriteResources(ctx context.Context, names []string) error
 	if err != nil {
 		return runtimeError(errors.Join(err, discoveryErr))
 	}
-	var planErr error
-	if !r.ignorePlans {
-		planErr = r.cluster.checkRewriteSafe(ctx)
+	planClient, err := r.newPlanClient()
+	if err != nil {
+		return err
 	}
+	plans, planErr := r.checkRewriteSafe(ctx, planClient)
 	// A dry run is useful while a plan is settling, so it reports the plan last.
 	if planErr != nil && !r.options.DryRun {
 		return planErr
@@ -118,7 +124,15 @@ func (r *rewriteRun) rewriteResources(ctx context.Context, names []string) error
 	if err := r.execute(ctx, resources); err != nil {
 		return explainRewriteError(err)
 	}
-	return planErr
+	if r.options.DryRun || r.allowPlaintext {
+		return planErr
+	}
+	for _, plan := range plans {
+		if err := recordRewrite(ctx, planClient, &plan, nameResources(&plan, resources, served)); err != nil {
+			r.printLine("Warning: the rewrite was not recorded in KMSRotationPlan %s: %v", plan.Name, err)
+		}
+	}
+	return nil
 }
 
 // resolveResources maps names to API resources and removes duplicates.
@@ -133,52 +147,4 @@ func resolveResources(names []string, served []*metav1.APIResourceList) (all []s
 		}
 	}
 	return all, nil
-}
-
-// checkRewriteSafe returns an error if a plan for this cluster's keys blocks a rewrite.
-func (c *kubeconfigFlags) checkRewriteSafe(ctx context.Context) error {
-	reader, err := c.newReader()
-	if err != nil {
-		return err
-	}
-	ctx, cancel := context.WithTimeout(ctx, readTimeout)
-	defer cancel()
-	var plans v1alpha1.KMSRotationPlanList
-	var reports v1alpha1.KMSNodeReportList
-	err = reader.List(ctx, &plans)
-	if err == nil && len(plans.Items) > 0 {
-		err = reader.List(ctx, &reports)
-	}
-	switch {
-	case meta.IsNoMatchError(err): // the CRDs are not installed
-		return nil
-	case err != nil:
-		return runtimeError(fmt.Errorf("cannot determine whether a rewrite is safe: "+
-			"reading the KMSRotationPlans: %w; use --ignore-plans to override", err))
-	}
-	if blockers := findRewriteBlockers(plans.Items, reports.Items, time.Now()); len(blockers) > 0 {
-		return cli.Exit(cli.ExitCheckFailed, fmt.Errorf("it is not safe to rewrite data yet; use --ignore-plans to override\n%s",
-			strings.Join(blockers, "\n")))
-	}
-	return nil
-}
-
-// findRewriteBlockers returns one message for each plan that blocks a rewrite in this cluster.
-func findRewriteBlockers(plans []v1alpha1.KMSRotationPlan, reports []v1alpha1.KMSNodeReport, now time.Time) []string {
-	// Ignore providers that are reported only by nodes of other clusters.
-	isLocal := map[string]bool{}
-	for _, r := range reports {
-		isLocal[r.Spec.ProviderName] = isLocal[r.Spec.ProviderName] || r.IsOwnedByNode()
-	}
-	var blockers []string
-	for i := range plans {
-		v := view.New(&plans[i], now)
-		if local, reported := isLocal[v.ProviderName]; reported && !local || v.Observed && v.Status.Phase == v1alpha1.Retired {
-			continue
-		}
-		if reason := v.ExplainUnmet(v1alpha1.ConditionRewriteSafe); reason != "" {
-			blockers = append(blockers, fmt.Sprintf("KMSRotationPlan %s: %s", v.Name, reason))
-		}
-	}
-	return blockers
 }

@@ -42,6 +42,8 @@ type rewriteRun struct {
 	options        rewrite.Options
 	quota          int64 // in bytes; zero without --etcd-quota
 	skipSpaceCheck bool
+	planName       string
+	planCluster    kubeconfigFlags // zero if the plan is in the cluster being rewritten
 	ignorePlans    bool
 	allowPlaintext bool
 

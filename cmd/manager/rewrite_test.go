@@ -10,6 +10,7 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/api/v1alpha1"
 	"github.com/baokms/baokms/internal/cli"
 )
@@ -25,31 +26,72 @@ func TestResolveResources(t *testing.T) {
 	}
 }
 
-// Only unfinished plans for this cluster's keys can block a rewrite.
-func TestFindRewriteBlockers(t *testing.T) {
-	plan := func(name, provider string, phase v1alpha1.Phase, safe metav1.ConditionStatus) v1alpha1.KMSRotationPlan {
-		p := v1alpha1.KMSRotationPlan{ObjectMeta: metav1.ObjectMeta{Name: name}}
-		p.Spec.ProviderName = provider
-		p.Status.Phase, p.Status.ValidUntil = phase, &metav1.Time{Time: time.Now().Add(time.Minute)}
-		p.Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionRewriteSafe, Status: safe, Message: "Wait."}}
-		return p
+// newLocalReport returns a current report of provider "a" that a Node owns.
+func newLocalReport(node, keyIDHash string) v1alpha1.KMSNodeReport {
+	return v1alpha1.KMSNodeReport{
+		ObjectMeta: metav1.ObjectMeta{OwnerReferences: []metav1.OwnerReference{{APIVersion: "v1", Kind: "Node", Name: node}}},
+		Spec:       v1alpha1.KMSNodeReportSpec{ProviderName: "a", NodeName: node},
+		Status: v1alpha1.KMSNodeReportStatus{
+			ObservedAt: new(metav1.Now()),
+			Report:     &report.NodeReport{ActiveKey: &report.Key{KeyIDHash: keyIDHash}},
+		},
 	}
-	report := func(provider string, owners ...metav1.OwnerReference) v1alpha1.KMSNodeReport {
-		r := v1alpha1.KMSNodeReport{ObjectMeta: metav1.ObjectMeta{OwnerReferences: owners}}
-		r.Spec.ProviderName = provider
-		return r
+}
+
+func TestRewriteIsBlockedByPlansAndReports(t *testing.T) {
+	type (
+		plans   = []v1alpha1.KMSRotationPlan
+		reports = []v1alpha1.KMSNodeReport
+	)
+	now := time.Now()
+	settling := newPlan("a", 2, v1alpha1.WaitingForTime, v1alpha1.ConditionReconciling)
+	safe := newPlan("a", 2, v1alpha1.WaitingForNothing, v1alpha1.ConditionRewriteSafe)
+	safe.Status.ActiveKeyIDHash = "key-2"
+	excluding := safe
+	excluding.Spec.Nodes.Except = []string{"cp-3"}
+
+	settled, promoted, pending := newLocalReport("cp-1", "key-2"), newLocalReport("cp-2", "key-3"), newLocalReport("cp-3", "key-2")
+	pending.Status.Report.Rotation.Pending = &report.Pending{}
+	remote, expired := pending, pending
+	remote.OwnerReferences = nil
+	expired.Status.ObservedAt = &metav1.Time{Time: now.Add(-time.Hour)}
+
+	for _, c := range []struct {
+		name    string
+		plans   plans
+		reports reports
+		blocker string
+	}{
+		{"settled", plans{safe}, reports{settled}, ""},
+		{"settling", plans{settling}, reports{settled}, "KMSRotationPlan a"},
+		{"no reports", plans{settling}, nil, "KMSRotationPlan a"},
+		{"status predates a rotation", plans{safe}, reports{settled, pending}, "cp-3"},
+		{"status predates a promotion", plans{safe}, reports{promoted}, "cp-2"},
+		{"excluded node", plans{excluding}, reports{settled, pending}, ""},
+		{"another cluster", plans{settling}, reports{remote}, ""},
+		{"pending without a plan", nil, reports{pending}, "cp-3"},
+		{"different keys without a plan", nil, reports{settled, promoted}, "cp-2"},
+		{"expired report without a plan", nil, reports{settled, expired}, ""},
+	} {
+		got := strings.Join(selectLocalProviders(c.plans, c.reports).findBlockers(now), "\n")
+		if (got == "") != (c.blocker == "") || !strings.Contains(got, c.blocker) {
+			t.Errorf("%s: blockers = %q, want %q", c.name, got, c.blocker)
+		}
 	}
-	got := findRewriteBlockers([]v1alpha1.KMSRotationPlan{
-		plan("safe", "local", v1alpha1.RewriteSafe, metav1.ConditionTrue),
-		plan("settling", "local", v1alpha1.Settling, metav1.ConditionFalse),
-		plan("retired", "local", v1alpha1.Retired, metav1.ConditionUnknown),
-		plan("other-cluster", "remote", v1alpha1.Settling, metav1.ConditionFalse),
-		plan("no-reports", "unreported", v1alpha1.Observing, metav1.ConditionFalse),
-	}, []v1alpha1.KMSNodeReport{
-		report("remote"), report("local"), report("local", metav1.OwnerReference{APIVersion: "v1", Kind: "Node", Name: "cp-1"}),
-	}, time.Now())
-	if want := []string{"KMSRotationPlan settling: Wait.", "KMSRotationPlan no-reports: Wait."}; !slices.Equal(got, want) {
-		t.Errorf("blockers = %q, want %q", got, want)
+}
+
+func TestRewriteIsRecordedUnderNamesFromPlan(t *testing.T) {
+	verbs := metav1.Verbs{"list", "patch"}
+	served := []*metav1.APIResourceList{{GroupVersion: "v1",
+		APIResources: []metav1.APIResource{{Name: "services", Verbs: verbs}, {Name: "secrets", Verbs: verbs}}}}
+	rewritten, err := resolveResources([]string{"services"}, served)
+	if err != nil {
+		t.Fatal(err)
+	}
+	plan := &v1alpha1.KMSRotationPlan{}
+	plan.Spec.Rewrite = &v1alpha1.Rewrite{Resources: []string{"secrets", "services/specs", "things"}}
+	if got, want := nameResources(plan, rewritten, served), []string{"services/specs"}; !slices.Equal(got, want) {
+		t.Errorf("recorded resources = %q, want %q", got, want)
 	}
 }
 

@@ -28,6 +28,7 @@ failure.`,
   bao-kms-manager rewrite secrets`,
 	}
 	root.AddCommand(
+		a.statusCommand(),
 		a.evidenceCommand(),
 		a.rewriteCommand(),
 		cli.NewVersionCommand(program, view.APIVersion),

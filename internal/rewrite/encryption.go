@@ -37,6 +37,16 @@ func (r *Rewriter) EnforceEncryption(ctx context.Context) (hasProvider bool, err
 	return len(metrics.KeyIDHashes) > 0, nil
 }
 
+// HasKey reports whether keyIDHash, in base64url, identifies the current key of one of the API
+// server's KMS v2 providers.
+func (r *Rewriter) HasKey(ctx context.Context, keyIDHash string) (bool, error) {
+	metrics, err := r.readEncryptionMetrics(ctx)
+	if err != nil {
+		return false, err
+	}
+	return slices.Contains(metrics.KeyIDHashes, keyIDHash), nil
+}
+
 // hasUncheckedWrites reports whether the first writes of the current resource await checkEncryption.
 func (r *Rewriter) hasUncheckedWrites() bool {
 	r.mu.Lock()

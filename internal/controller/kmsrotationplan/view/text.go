@@ -4,150 +4,217 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/util/duration"
 
 	"github.com/baokms/baokms/api/v1alpha1"
 	"github.com/baokms/baokms/internal/text"
 )
 
-// WriteText writes v to w in human-readable form.
-func WriteText(w io.Writer, v View) error {
-	p := text.NewPage(text.Style{})
-	p.Heading("Plan " + v.Name)
-	p.Fields(v.summaryFields()...)
-	if len(v.Status.Conditions) > 0 {
-		p.Heading("Conditions")
-		for _, c := range v.Status.Conditions {
-			p.Paragraph(fmt.Sprintf("  %-4s", cmp.Or(statusLabels[c.Status], "?")), 6, fmt.Sprintf("%s (%s)", c.Type, c.Reason))
-			p.Paragraph("      ", 6, c.Message)
-		}
+const (
+	// maxNodeRows and maxHistoryEntries keep the output on one screen.
+	maxNodeRows       = 7
+	maxHistoryEntries = 3
+	// hashPrefixLength is long enough to distinguish keys.
+	hashPrefixLength = 8
+)
+
+var waitingLabels = map[v1alpha1.WaitingFor]string{
+	v1alpha1.WaitingForNothing:  "ready",
+	v1alpha1.WaitingForTime:     "in progress",
+	v1alpha1.WaitingForOperator: "action required",
+	v1alpha1.WaitingForRepair:   "stalled",
+}
+
+// WriteTable writes one row for each plan.
+func WriteTable(w io.Writer, list List) error {
+	rows := [][]string{{"NAME", "PHASE", "HEALTH", "VERSION", "NODES", "NEXT"}}
+	for _, v := range list.Items {
+		s := v.Status
+		rows = append(rows,
+			[]string{v.Name, string(s.Phase), v.describeHealth(), formatVersion(s.ActiveTransitVersion), s.Summary.Nodes, s.Summary.Next})
 	}
-	if len(v.Status.Nodes) > 0 {
-		p.Heading("Nodes")
-		rows := [][]string{{"NAME", "READY", "VERSION", "KEY", "ROTATION", "PREFLIGHT", "SEEN"}}
-		for _, n := range v.Status.Nodes {
-			rows = append(rows, v.nodeRow(n))
-		}
-		p.Table(rows, func(i int) {
-			for _, note := range nodeNotes(v.Status.Nodes[i-1]) {
-				p.Paragraph("    ", 6, note)
-			}
-		})
-	}
-	p.Heading("Next steps")
-	for _, s := range v.Next {
-		p.Paragraph("  ", 2, s.Text)
-		if s.Command != "" {
-			p.Command(4, s.Command)
-		}
-	}
-	_, err := io.WriteString(w, p.String())
+	page := text.NewPage(text.Style{})
+	page.Table(rows, nil)
+	_, err := io.WriteString(w, page.String())
 	return err
 }
 
-// statusLabels maps condition statuses to display text.
-var statusLabels = map[metav1.ConditionStatus]string{metav1.ConditionTrue: "yes", metav1.ConditionFalse: "no"}
-
-// summaryFields returns the name and value pairs shown at the top of the output.
-func (v View) summaryFields() []text.Field {
-	s := v.Status
-	var result []text.Field
-	add := func(name, value string) { result = append(result, text.Field{Name: name, Value: value}) }
-	phase := cmp.Or(string(s.Phase), "none")
-	if !v.Observed {
-		phase += " (current spec not reconciled yet)"
+// WriteText writes the summary, the nodes and the next step of one plan.
+func WriteText(w io.Writer, v View) error {
+	page := text.NewPage(text.Style{})
+	page.Heading(fmt.Sprintf("Plan %s: %s (%s)", v.Name, cmp.Or(v.Status.Phase, "Unknown"), v.describeHealth()))
+	if !v.Stale && len(v.Status.Nodes) > 0 {
+		page.Fields(
+			text.Field{Name: "Nodes", Value: v.describeNodes()},
+			text.Field{Name: "API servers", Value: v.describeAPIServers()},
+			text.Field{Name: "Data", Value: v.describeData()},
+			text.Field{Name: "Retirement", Value: v.describeRetirement()},
+			text.Field{Name: "Minimum", Value: v.describeMinimum()},
+			text.Field{Name: "History", Value: v.describeHistory()},
+		)
+		page.Blank()
+		v.writeNodes(page)
 	}
-	add("provider", v.ProviderName)
-	add("phase", phase)
-	if s.ActiveKeyIDHash != "" {
-		add("key", fmt.Sprintf("version %d, key_id hash %s", s.ActiveTransitVersion, s.ActiveKeyIDHash))
-	}
-	if s.Summary != nil {
-		add("nodes", s.Summary.Nodes+" converged")
-	}
-	if at := s.ConvergedSince; at != nil {
-		add("converged", "since "+formatTime(*at, v.ViewedAt))
-	}
-	if at := s.RewriteSafeAfter; at != nil {
-		add("rewrite", "not before "+formatTime(*at, v.ViewedAt))
-	}
-	if at := s.ValidUntil; at != nil {
-		add("valid", "until "+formatTime(*at, v.ViewedAt))
-	}
-	if r := s.Retirement; r != nil {
-		add("retirement", fmt.Sprintf("below version %d: %s", r.BeforeVersion, s.Summary.Retirement))
-		if at := r.EvidenceFrom; at != nil {
-			requirement := "requires a rewrite started at " + formatTime(*at, v.ViewedAt) + " or later"
-			if r.EvidenceRevision != 0 {
-				requirement += fmt.Sprintf(", and a scan above revision %d", r.EvidenceRevision)
-			}
-			add("evidence", requirement)
-		}
-		add("digest", r.Digest)
-		if r.ApprovedDigest != r.Digest {
-			add("approved", r.ApprovedDigest)
-		}
-	}
-	return result
+	v.writeNextStep(page)
+	_, err := io.WriteString(w, page.String())
+	return err
 }
 
-// nodeRow returns the table row for a node.
-func (v View) nodeRow(n v1alpha1.NodeStatus) []string {
-	ready, version, preflight, seen := "no", "", "", "never"
+func (v View) describeHealth() string {
+	if v.Stale {
+		return "stale"
+	}
+	return cmp.Or(waitingLabels[v.Status.Next.WaitingFor], string(v.Status.Next.WaitingFor))
+}
+
+func (v View) describeNodes() string {
+	if version := v.Status.ActiveTransitVersion; version != 0 && v.isTrue(v1alpha1.ConditionConverged) {
+		return fmt.Sprintf("%s on version %d", v.Status.Summary.Nodes, version)
+	}
+	return v.appendReason(v.Status.Summary.Nodes+" converged", v1alpha1.ConditionConverged)
+}
+
+func (v View) describeAPIServers() string {
+	switch {
+	case v.isTrue(v1alpha1.ConditionAPIServersAgree):
+		return fmt.Sprintf("all write with version %d", v.Status.ActiveTransitVersion)
+	case meta.IsStatusConditionFalse(v.Status.Conditions, v1alpha1.ConditionAPIServersAgree):
+		return v.appendReason("not in sync", v1alpha1.ConditionAPIServersAgree)
+	}
+	return v.appendReason("unknown", v1alpha1.ConditionAPIServersAgree)
+}
+
+func (v View) describeData() string {
+	switch rewrite := v.Status.Rewrite; {
+	case v.isTrue(v1alpha1.ConditionRewritten):
+		return "rewritten and verified by a scan"
+	case !v.isTrue(v1alpha1.ConditionRewriteSafe):
+		return v.appendReason("not safe to rewrite", v1alpha1.ConditionRewriteSafe)
+	case rewrite == nil:
+		return v.appendReason("safe to rewrite", v1alpha1.ConditionRewritten)
+	case rewrite.EndedAt == nil || slices.ContainsFunc(rewrite.Resources, isUnfinished):
+		return v.appendReason("rewrite incomplete", v1alpha1.ConditionRewritten)
+	default:
+		return "rewritten " + formatRelativeTime(rewrite.EndedAt.Time, v.ViewedAt.Time) + ", not yet scanned"
+	}
+}
+
+func isUnfinished(r v1alpha1.ResourceRewrite) bool { return r.State != v1alpha1.MigrationSucceeded }
+
+func (v View) describeRetirement() string {
+	if v.Status.Retirement == nil {
+		return ""
+	}
+	return fmt.Sprintf("versions below %d: %s", v.Status.Retirement.BeforeVersion, v.Status.Summary.Retirement)
+}
+
+func (v View) describeMinimum() string {
+	if v.isTrue(v1alpha1.ConditionMinimumSafe) {
+		return fmt.Sprintf("min_decryption_version=%d is safe for the current nodes", v.Status.SafeMinDecryptionVersion)
+	}
+	return v.appendReason("do not raise min_decryption_version", v1alpha1.ConditionMinimumSafe)
+}
+
+func (v View) describeHistory() string {
+	var entries []string
+	for _, key := range v.Status.History[:min(len(v.Status.History), maxHistoryEntries)] {
+		entries = append(entries, fmt.Sprintf("version %d (%s)", key.TransitVersion, formatRelativeTime(key.ActivatedAt.Time, v.ViewedAt.Time)))
+	}
+	return strings.Join(entries, ", ")
+}
+
+func (v View) isTrue(condition string) bool {
+	return meta.IsStatusConditionTrue(v.Status.Conditions, condition)
+}
+
+// appendReason appends the condition's reason, if the status has the condition.
+func (v View) appendReason(description, condition string) string {
+	if c := meta.FindStatusCondition(v.Status.Conditions, condition); c != nil {
+		return description + " (" + c.Reason + ")"
+	}
+	return description
+}
+
+// writeNodes writes the node table. If it must omit nodes, it prefers those that have notes.
+func (v View) writeNodes(page *text.Page) {
+	nodes := slices.Clone(v.Status.Nodes)
+	if len(nodes) > maxNodeRows {
+		slices.SortStableFunc(nodes, func(a, b v1alpha1.NodeStatus) int { return len(listNotes(b)) - len(listNotes(a)) })
+		nodes = nodes[:maxNodeRows]
+	}
+	rows := [][]string{{"NODE", "READY", "VERSION", "OLDEST", "KEY", "PREFLIGHT", "RETIREMENT"}}
+	for _, n := range nodes {
+		rows = append(rows, formatNodeRow(n))
+	}
+	page.Table(rows, func(i int) {
+		if notes := listNotes(nodes[i-1]); len(notes) > 0 {
+			page.Paragraph("    ", 4, strings.Join(notes, "; "))
+		}
+	})
+	if omitted := len(v.Status.Nodes) - len(nodes); omitted > 0 {
+		page.Paragraph("  ", 2, fmt.Sprintf("and %d more; use -o json to list all nodes", omitted))
+	}
+}
+
+func formatNodeRow(n v1alpha1.NodeStatus) []string {
+	ready, preflight, retirement := "no", "", ""
 	if n.Ready {
 		ready = "yes"
-	}
-	if n.TransitVersion != 0 {
-		version = fmt.Sprint(n.TransitVersion)
 	}
 	if n.Preflight != nil {
 		preflight = n.Preflight.Result
 	}
-	if n.LastSeen != nil {
-		seen = formatRelativeTime(n.LastSeen.Time, v.ViewedAt.Time)
+	if n.Retirement != nil {
+		retirement = strings.ToLower(string(n.Retirement.State))
 	}
-	const hashPrefixLength = 8 // long enough to distinguish keys
-	return []string{n.Name, ready, version, n.KeyIDHash[:min(hashPrefixLength, len(n.KeyIDHash))], n.RotationState, preflight, seen}
+	key := n.KeyIDHash[:min(hashPrefixLength, len(n.KeyIDHash))]
+	return []string{n.Name, ready, formatVersion(n.TransitVersion), formatVersion(n.OldestVersion), key, preflight, retirement}
 }
 
-// nodeNotes returns the details printed below a node's table row.
-func nodeNotes(n v1alpha1.NodeStatus) []string {
-	var result []string
-	add := func(format string, args ...any) { result = append(result, fmt.Sprintf(format, args...)) }
-	if len(n.Reasons) > 0 {
-		add("reasons: %s", strings.Join(n.Reasons, ", "))
-	}
-	if w := n.Pending; w != nil {
-		promotion := ""
-		if w.EstimatedPromotion != nil {
-			promotion = "; promotion is expected at " + w.EstimatedPromotion.UTC().Format(time.RFC3339)
-		}
-		add("version %d is pending: %d of %d observations%s", w.Version, w.Observations, w.Required, promotion)
+// listNotes returns the details printed below a node's table row.
+func listNotes(n v1alpha1.NodeStatus) []string {
+	notes := slices.Clone(n.Reasons)
+	if p := n.Pending; p != nil {
+		notes = append(notes, fmt.Sprintf("version %d is pending (%d of %d observations)", p.Version, p.Observations, p.Required))
 	}
 	if n.Preflight != nil && len(n.Preflight.Failed) > 0 {
-		add("failed checks: %s", strings.Join(n.Preflight.Failed, ", "))
+		notes = append(notes, "failed checks: "+strings.Join(n.Preflight.Failed, ", "))
 	}
 	if n.PersistenceDegraded {
-		add("saving the key registry failed and is being retried")
+		notes = append(notes, "retrying a failed registry save")
 	}
-	if r := n.Retirement; r != nil {
-		switch {
-		case r.State != "":
-			add("retirement: %s, versions %s", strings.ToLower(string(r.State)), text.FormatList(r.RemovedVersions))
-		case r.Problem != "":
-			add("retirement: %s", r.Problem)
-		}
-	}
-	return result
+	return notes
 }
 
-// formatTime formats t as an RFC 3339 timestamp followed by its offset from now.
-func formatTime(t, now metav1.Time) string {
-	return fmt.Sprintf("%s (%s)", t.UTC().Format(time.RFC3339), formatRelativeTime(t.Time, now.Time))
+func (v View) writeNextStep(page *text.Page) {
+	next, heading := v.Status.Next, "Next step"
+	if next.Node != "" {
+		heading += " on " + next.Node + ", as root"
+	}
+	if next.WaitingFor == v1alpha1.WaitingForNothing {
+		heading += " (optional)"
+	}
+	if next.NotBefore != nil && next.NotBefore.After(v.ViewedAt.Time) {
+		heading += " (" + formatRelativeTime(next.NotBefore.Time, v.ViewedAt.Time) + ")"
+	}
+	page.Heading(heading)
+	page.Paragraph("  ", 2, next.Message)
+	if next.Command != "" {
+		page.Command(4, next.Command)
+	}
+}
+
+// formatVersion returns "" for an unknown version.
+func formatVersion(version int32) string {
+	if version == 0 {
+		return ""
+	}
+	return fmt.Sprint(version)
 }
 
 // formatRelativeTime formats the offset of t from now in the style of a kubectl age.

@@ -1,14 +1,13 @@
-// Package view renders a KMSRotationPlan's status and next steps as text or JSON for
-// "bao-kms-manager plan show". See docs/design/manager.md.
+// Package view presents the status of KMSRotationPlans for "kubectl baokms status". See
+// docs/design/manager.md.
 //
-// All statements about keys come from the status; the package does not evaluate the plan. Text
-// output is uncolored, escapes control characters and wraps at 80 columns. Hashes, names and
-// commands are never split.
+// All statements about keys come from the status; the package does not evaluate a plan. It never
+// repeats the advice of a stale status. Text output is uncolored, escapes control characters and
+// wraps at 80 columns. Names and commands are never split.
 package view
 
 import (
 	"cmp"
-	"fmt"
 	"time"
 
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -17,11 +16,15 @@ import (
 	"github.com/baokms/baokms/api/v1alpha1"
 )
 
-// The apiVersion and kind of the JSON output.
+// The apiVersion and kinds of the JSON output.
 const (
 	APIVersion = "manager.kms.baokms.io/v1alpha1"
-	Kind       = "PlanView"
+	Kind       = "PlanStatus"
+	ListKind   = "PlanStatusList"
 )
+
+// findManagerCommand lists the manager's pods in any namespace.
+const findManagerCommand = "kubectl get pods -A -l app.kubernetes.io/name=bao-kms-manager"
 
 // View is a point-in-time representation of a plan.
 type View struct {
@@ -32,22 +35,27 @@ type View struct {
 	Name     string      `json:"name"`
 	// ProviderName is the plan's spec.providerName.
 	ProviderName string `json:"providerName"`
-	// Observed is true if Status describes the current spec. Otherwise Status is unreliable.
-	Observed bool `json:"observed"`
-	// Overdue is true if the manager did not renew the status before it expired.
-	Overdue bool `json:"overdue"`
-	// Status is a copy of the plan's status.
+	// Stale is true if Status has expired or describes an earlier spec.
+	Stale bool `json:"stale"`
+	// Status is a copy of the plan's status. Next and Summary are never nil. If the status is
+	// stale, Next explains why.
 	Status v1alpha1.KMSRotationPlanStatus `json:"status"`
-	// Next lists the recommended next steps.
-	Next []Step `json:"next"`
 }
 
-// Step is a recommended action.
-type Step struct {
-	Text string `json:"text"`
-	// Node and Command are set if the step is a command to run on a specific node.
-	Node    string `json:"node,omitempty"`
-	Command string `json:"command,omitempty"`
+// List is a point-in-time representation of several plans.
+type List struct {
+	APIVersion string `json:"apiVersion"`
+	Kind       string `json:"kind"`
+	Items      []View `json:"items"`
+}
+
+// NewList returns the views of plans at the given time.
+func NewList(plans []v1alpha1.KMSRotationPlan, now time.Time) List {
+	list := List{APIVersion: APIVersion, Kind: ListKind, Items: make([]View, len(plans))}
+	for i := range plans {
+		list.Items[i] = New(&plans[i], now)
+	}
+	return list
 }
 
 // New returns the view of plan at the given time. plan must not be nil.
@@ -58,13 +66,35 @@ func New(plan *v1alpha1.KMSRotationPlan, now time.Time) View {
 		ViewedAt:     metav1.NewTime(now.UTC().Truncate(time.Second)),
 		Name:         plan.Name,
 		ProviderName: plan.Spec.ProviderName,
-		Observed:     plan.Status.Phase != "" && plan.Status.ObservedGeneration == plan.Generation,
 		Status:       *plan.Status.DeepCopy(),
 	}
-	until := plan.Status.ValidUntil
-	v.Overdue = v.Observed && plan.Status.Phase != v1alpha1.Retired && (until == nil || now.After(until.Time))
-	v.Next = v.nextSteps()
+	v.Status.Summary = cmp.Or(v.Status.Summary, &v1alpha1.PlanSummary{})
+	if step := explainStaleness(plan, now); step != nil {
+		v.Stale, v.Status.Next, v.Status.Summary.Next = true, step, string(step.Action)
+	}
 	return v
+}
+
+// explainStaleness returns the next step for a stale status, or nil if the status is current.
+func explainStaleness(plan *v1alpha1.KMSRotationPlan, now time.Time) *v1alpha1.NextStep {
+	switch s := plan.Status; {
+	case s.ValidUntil != nil && now.After(s.ValidUntil.Time):
+		return &v1alpha1.NextStep{
+			Action:     v1alpha1.ActionInvestigate,
+			WaitingFor: v1alpha1.WaitingForRepair,
+			Reason:     "StatusExpired",
+			Message:    "The status expired " + formatRelativeTime(s.ValidUntil.Time, now) + ". Check that the manager is running.",
+			Command:    findManagerCommand,
+		}
+	case s.ValidUntil == nil || s.Next == nil || s.ObservedGeneration != plan.Generation:
+		return &v1alpha1.NextStep{
+			Action:     v1alpha1.ActionWait,
+			WaitingFor: v1alpha1.WaitingForTime,
+			Reason:     "NotReconciled",
+			Message:    "The manager has not reconciled this spec yet. If this persists, check that the manager is running.",
+		}
+	}
+	return nil
 }
 
 // ExplainUnmet returns "" if the condition is True in an unexpired status for the current spec.
@@ -72,34 +102,12 @@ func New(plan *v1alpha1.KMSRotationPlan, now time.Time) View {
 func (v View) ExplainUnmet(condition string) string {
 	c := meta.FindStatusCondition(v.Status.Conditions, condition)
 	switch {
-	case !v.Observed || v.Overdue:
-		return v.Next[0].Text
+	case v.Stale:
+		return v.Status.Next.Message
 	case c == nil:
 		return "The status has no condition " + condition + "."
 	case c.Status == metav1.ConditionTrue:
 		return ""
 	}
 	return cmp.Or(c.Message, condition+" is not True.")
-}
-
-// nextSteps derives the recommended actions from the status.
-func (v View) nextSteps() []Step {
-	if !v.Observed {
-		return []Step{{Text: "The manager has not reconciled this spec yet. If this persists, verify that " +
-			"bao-kms-manager run is running and check its log."}}
-	}
-	if v.Overdue {
-		return []Step{{Text: "This status has expired and must not be relied on. Verify that bao-kms-manager run is running and check its log."}}
-	}
-	var steps []Step
-	if ready := meta.FindStatusCondition(v.Status.Conditions, v1alpha1.ConditionReady); ready != nil {
-		steps = append(steps, Step{Text: ready.Message})
-	}
-	// The status contains a command only for an approved retirement that the node has not applied.
-	for _, n := range v.Status.Nodes {
-		if n.Retirement != nil && n.Retirement.Command != "" {
-			steps = append(steps, Step{Text: fmt.Sprintf("On node %s:", n.Name), Node: n.Name, Command: n.Retirement.Command})
-		}
-	}
-	return steps
 }

@@ -1,0 +1,209 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	"github.com/baokms/baokms/api/v1alpha1"
+	"github.com/baokms/baokms/internal/cli"
+	"github.com/baokms/baokms/internal/controller/kmsrotationplan/view"
+)
+
+const (
+	// defaultRotationTimeout covers promotion, settling and a rewrite with the default settings.
+	defaultRotationTimeout = 30 * time.Minute
+	// statusPollInterval is the delay between reads while the status command waits.
+	statusPollInterval = 2 * time.Second
+)
+
+// planConditions lists the values of --require.
+var planConditions = []string{
+	v1alpha1.ConditionReady, v1alpha1.ConditionReconciling, v1alpha1.ConditionStalled,
+	v1alpha1.ConditionNodesReporting, v1alpha1.ConditionConverged, v1alpha1.ConditionAPIServersAgree,
+	v1alpha1.ConditionPreflightPassed, v1alpha1.ConditionRewriteSafe, v1alpha1.ConditionRewritten,
+	v1alpha1.ConditionRetired, v1alpha1.ConditionMinimumSafe,
+}
+
+// errNeedsOperator ends the wait for a rotation that cannot finish unattended.
+var errNeedsOperator = errors.New("cannot continue until you perform its next step")
+
+// statusRun is one execution of the status command.
+type statusRun struct {
+	*app
+	name      string // empty for all plans
+	all       bool
+	output    *string
+	condition string // empty if nothing is required
+	version   int32  // zero without --wait-for-version
+	timeout   time.Duration
+}
+
+func (a *app) statusCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "status [NAME]",
+		Short: "Show the state of a cluster's key and the next step",
+		Long: `status summarizes the nodes, API servers and stored data of a KMSRotationPlan,
+and prints the next step. Without NAME, it shows the only plan, or a table if
+there are several. It is read-only and needs permission to get or list plans.
+
+--require exits with code 4 unless a condition is True in every plan shown.
+Unlike kubectl wait, it rejects a status that has expired. Add --timeout to wait
+for the condition.
+
+--wait-for-version waits until all nodes use that version or a later one, and
+the plan is Ready or meets --require. It exits with code 4 at the timeout, or
+earlier if the nodes have the version and the plan needs a manual step.`,
+		Example: `  bao-kms-manager status
+
+  # Wait for a rotation, including the rewrite
+  bao-kms-manager status --wait-for-version 3
+
+  # Fail unless min_decryption_version can be raised
+  bao-kms-manager status workload-a --require MinimumSafe
+
+  # Print every plan in a management cluster as JSON
+  bao-kms-manager status --all -o json --context management`,
+		Args: cobra.MaximumNArgs(1),
+	}
+	run := &statusRun{app: a, output: cli.AddOutputFlag(cmd)}
+	flags := cmd.Flags()
+	flags.BoolVarP(&run.all, "all", "A", false, "print a table or JSON list even if there is only one plan")
+	flags.StringVar(&run.condition, "require", "", "fail unless this `condition`, such as Ready, is True and up to date")
+	flags.Int32Var(&run.version, "wait-for-version", 0, "wait for the rotation to this Transit key `version`")
+	flags.DurationVar(&run.timeout, "timeout", 0, "maximum `duration` to wait (default 30m with --wait-for-version)")
+	cli.RegisterCompletion(cmd, "require", cobra.ShellCompDirectiveNoFileComp, planConditions...)
+	cluster := addKubectlFlags(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if err := run.completeOptions(cmd, args); err != nil {
+			return err
+		}
+		reader, err := cluster.newReader()
+		if err != nil {
+			return err
+		}
+		return run.execute(cmd.Context(), reader)
+	}
+	return cmd
+}
+
+// completeOptions applies defaults and validates the command line. It rejects empty values, so that
+// an unset variable in a script cannot disable a check.
+func (r *statusRun) completeOptions(cmd *cobra.Command, args []string) error {
+	isSet := cmd.Flags().Changed
+	if len(args) > 0 {
+		r.name = args[0]
+	}
+	if r.version > 0 && !isSet("require") {
+		r.condition = v1alpha1.ConditionReady
+	}
+	if r.version > 0 && !isSet("timeout") {
+		r.timeout = defaultRotationTimeout
+	}
+	switch {
+	case r.all && r.name != "":
+		return cli.UsageError("specify either NAME or --all")
+	case isSet("require") && !slices.Contains(planConditions, r.condition):
+		return cli.UsageError("--require must be one of: " + strings.Join(planConditions, ", "))
+	case isSet("wait-for-version") && r.version < 1:
+		return cli.UsageError("--wait-for-version must be at least 1")
+	case r.timeout < 0:
+		return cli.UsageError("--timeout must not be negative")
+	case isSet("timeout") && r.condition == "":
+		return cli.UsageError("--timeout requires --require or --wait-for-version")
+	}
+	return nil
+}
+
+// execute prints the last state that it read, whether or not that state meets the requirements.
+func (r *statusRun) execute(ctx context.Context, reader client.Reader) error {
+	plans, err := readPlans(ctx, reader, r.name)
+	if err != nil {
+		return err
+	}
+	if r.version > 0 && len(plans) > 1 && !r.all {
+		return cli.UsageError("the cluster has several plans; specify NAME or --all with --wait-for-version")
+	}
+	plans, result := r.waitForPlans(ctx, reader, plans)
+	if err := r.printPlans(view.NewList(plans, time.Now())); err != nil {
+		return err
+	}
+	return result
+}
+
+// waitForPlans reads the plans until they meet the requirements, and returns their last state. It
+// retries failed reads, because an API server can restart during a long wait.
+func (r *statusRun) waitForPlans(
+	ctx context.Context, reader client.Reader, plans []v1alpha1.KMSRotationPlan,
+) ([]v1alpha1.KMSRotationPlan, error) {
+	waitCtx, cancel := context.WithTimeout(ctx, r.timeout)
+	defer cancel()
+	line := cli.NewProgress(r.stderr, r.getenv)
+	defer line.Clear()
+	result := r.checkPlans(plans)
+	for result != nil && r.timeout > 0 && !errors.Is(result, errNeedsOperator) {
+		line.Show("Waiting: %v", result)
+		select {
+		case <-waitCtx.Done():
+			if ctx.Err() != nil {
+				return plans, fmt.Errorf("interrupted: %w", result)
+			}
+			return plans, fmt.Errorf("timed out after %s: %w", r.timeout, result)
+		case <-time.After(statusPollInterval):
+		}
+		switch latest, err := readPlans(waitCtx, reader, r.name); {
+		case err == nil:
+			plans, result = latest, r.checkPlans(latest)
+		case waitCtx.Err() == nil:
+			result = err
+		}
+	}
+	return plans, result
+}
+
+// checkPlans returns an error for the first plan that does not meet the requirements.
+func (r *statusRun) checkPlans(plans []v1alpha1.KMSRotationPlan) error {
+	if r.condition == "" {
+		return nil
+	}
+	for i := range plans {
+		if err := r.checkPlan(view.New(&plans[i], time.Now())); err != nil {
+			return cli.Exit(cli.ExitCheckFailed, err)
+		}
+	}
+	return nil
+}
+
+func (r *statusRun) checkPlan(v view.View) error {
+	explanation, waitingFor := v.ExplainUnmet(r.condition), v.Status.Next.WaitingFor
+	switch {
+	case v.Stale:
+		return fmt.Errorf("plan %s is stale, so %s is unknown", v.Name, r.condition)
+	case v.Status.ActiveTransitVersion < r.version:
+		return fmt.Errorf("the nodes of plan %s have not converged on version %d", v.Name, r.version)
+	case explanation == "":
+		return nil
+	case r.version > 0 && (waitingFor == v1alpha1.WaitingForOperator || waitingFor == v1alpha1.WaitingForRepair):
+		return fmt.Errorf("plan %s %w", v.Name, errNeedsOperator)
+	}
+	return fmt.Errorf("plan %s is not %s: %s", v.Name, r.condition, explanation)
+}
+
+func (r *statusRun) printPlans(list view.List) error {
+	isList := r.all || len(list.Items) > 1
+	switch {
+	case *r.output == cli.JSON && isList:
+		return cli.WriteJSON(r.stdout, list)
+	case *r.output == cli.JSON:
+		return cli.WriteJSON(r.stdout, list.Items[0])
+	case isList:
+		return view.WriteTable(r.stdout, list)
+	}
+	return view.WriteText(r.stdout, list.Items[0])
+}

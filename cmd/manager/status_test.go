@@ -1,0 +1,136 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/spf13/cobra"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	"github.com/baokms/baokms/api/v1alpha1"
+	"github.com/baokms/baokms/internal/cli"
+	"github.com/baokms/baokms/internal/controller/kmsrotationplan/view"
+)
+
+// scriptedReader returns one state for each List call and repeats the last. A nil state is an error.
+type scriptedReader struct {
+	client.Reader
+	states [][]v1alpha1.KMSRotationPlan
+}
+
+func (r *scriptedReader) List(_ context.Context, list client.ObjectList, _ ...client.ListOption) error {
+	state := r.states[0]
+	if len(r.states) > 1 {
+		r.states = r.states[1:]
+	}
+	if state == nil {
+		return errors.New("connection refused")
+	}
+	list.(*v1alpha1.KMSRotationPlanList).Items = state
+	return nil
+}
+
+// newPlan returns a plan with a current status in which one condition is True.
+func newPlan(name string, version int32, waitingFor v1alpha1.WaitingFor, condition string) v1alpha1.KMSRotationPlan {
+	return v1alpha1.KMSRotationPlan{
+		ObjectMeta: metav1.ObjectMeta{Name: name},
+		Spec:       v1alpha1.KMSRotationPlanSpec{ProviderName: name},
+		Status: v1alpha1.KMSRotationPlanStatus{
+			ValidUntil:           &metav1.Time{Time: time.Now().Add(24 * time.Hour)},
+			ActiveTransitVersion: version,
+			Next:                 &v1alpha1.NextStep{WaitingFor: waitingFor},
+			Conditions:           []metav1.Condition{{Type: condition, Status: metav1.ConditionTrue}},
+		},
+	}
+}
+
+// executeStatus runs the status command with JSON output, and returns its exit code and output.
+func executeStatus(t *testing.T, run statusRun, states [][]v1alpha1.KMSRotationPlan) (int, []byte) {
+	var stdout bytes.Buffer
+	run.app, run.output = &app{stdout: &stdout, stderr: io.Discard}, new(cli.JSON)
+	cmd := &cobra.Command{SilenceUsage: true, RunE: func(*cobra.Command, []string) error {
+		return run.execute(t.Context(), &scriptedReader{states: states})
+	}}
+	cmd.SetErr(io.Discard)
+	code := cli.Run(t.Context(), cmd, nil, nil)
+	return code, stdout.Bytes()
+}
+
+func TestStatusChecksAndWaits(t *testing.T) {
+	type states = [][]v1alpha1.KMSRotationPlan
+	var (
+		previous = newPlan("a", 1, v1alpha1.WaitingForNothing, v1alpha1.ConditionReady)
+		settling = newPlan("a", 2, v1alpha1.WaitingForTime, v1alpha1.ConditionReconciling)
+		manual   = newPlan("a", 2, v1alpha1.WaitingForOperator, v1alpha1.ConditionRewriteSafe)
+		stalled  = newPlan("a", 2, v1alpha1.WaitingForRepair, v1alpha1.ConditionStalled)
+		ready    = newPlan("a", 2, v1alpha1.WaitingForNothing, v1alpha1.ConditionReady)
+		later    = newPlan("b", 3, v1alpha1.WaitingForNothing, v1alpha1.ConditionReady)
+
+		check    = statusRun{condition: v1alpha1.ConditionReady}
+		wait     = statusRun{condition: v1alpha1.ConditionReady, timeout: time.Minute}
+		rotation = statusRun{condition: v1alpha1.ConditionReady, timeout: time.Minute, version: 2}
+		rewrite  = statusRun{condition: v1alpha1.ConditionRewriteSafe, timeout: time.Minute, version: 2}
+	)
+	expired, outdated := ready, ready
+	expired.Status.ValidUntil = &metav1.Time{Time: time.Unix(1, 0)}
+	outdated.Generation++
+	for _, c := range []struct {
+		name    string
+		run     statusRun
+		states  states
+		code    int
+		elapsed time.Duration
+		kind    string
+	}{
+		{"no requirement", statusRun{}, states{{stalled}}, cli.ExitOK, 0, view.Kind},
+		{"list of one", statusRun{all: true}, states{{ready}}, cli.ExitOK, 0, view.ListKind},
+		{"met", check, states{{ready}}, cli.ExitOK, 0, view.Kind},
+		{"unmet", check, states{{settling}, {ready}}, cli.ExitCheckFailed, 0, view.Kind},
+		{"unmet in one plan", check, states{{later, settling}}, cli.ExitCheckFailed, 0, view.ListKind},
+		{"expired", check, states{{expired}}, cli.ExitCheckFailed, 0, view.Kind},
+		{"outdated", check, states{{outdated}}, cli.ExitCheckFailed, 0, view.Kind},
+		{"no plans", check, states{{}}, cli.ExitRuntime, 0, ""},
+		{"condition after a manual step", wait, states{{manual}, {ready}}, cli.ExitOK, statusPollInterval, view.Kind},
+		{"rotation with restarts", rotation, states{{previous}, nil, {expired}, {settling}, {ready}},
+			cli.ExitOK, 4 * statusPollInterval, view.Kind},
+		{"version already passed", rotation, states{{later}}, cli.ExitOK, 0, view.Kind},
+		{"key never rotated", rotation, states{{previous}}, cli.ExitCheckFailed, time.Minute, view.Kind},
+		{"lasting outage", rotation, states{{previous}, nil}, cli.ExitRuntime, time.Minute, view.Kind},
+		{"manual step", rotation, states{{settling}, {manual}}, cli.ExitCheckFailed, statusPollInterval, view.Kind},
+		{"stalled", rotation, states{{stalled}}, cli.ExitCheckFailed, 0, view.Kind},
+		{"version and condition", rewrite, states{{manual}}, cli.ExitOK, 0, view.Kind},
+		{"ambiguous version", rotation, states{{ready, later}}, cli.ExitUsage, 0, ""},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				start := time.Now()
+				code, stdout := executeStatus(t, c.run, c.states)
+				if elapsed := time.Since(start); code != c.code || elapsed != c.elapsed {
+					t.Errorf("exit code %d after %s, want %d after %s", code, elapsed, c.code, c.elapsed)
+				}
+				var document struct{ Kind string }
+				if err := json.Unmarshal(stdout, &document); document.Kind != c.kind {
+					t.Errorf("output has kind %q (%v), want %q", document.Kind, err, c.kind)
+				}
+			})
+		})
+	}
+}
+
+func TestStatusRejectsInvalidFlags(t *testing.T) {
+	for _, args := range []string{
+		"a --all", "--require=", "--require=Redy", "--wait-for-version=0", "--timeout=1m", "--require=Ready --timeout=-1s",
+	} {
+		if got := execute(t, nil, strings.Fields("status "+args)...); got.code != cli.ExitUsage {
+			t.Errorf("%s: exit code %d, stderr %q", args, got.code, got.stderr)
+		}
+	}
+}
