@@ -18,7 +18,7 @@ type Rewrite struct {
 	// +kubebuilder:validation:MaxItems=64
 	// +kubebuilder:validation:items:MinLength=1
 	// +kubebuilder:validation:items:MaxLength=317
-	// +kubebuilder:validation:items:XValidation:rule="self.matches('^[a-z0-9.-]+(/[a-z0-9-]+)?$')",message="rewrite.resources must use the format printed by `kubectl baokms evidence`, such as secrets or example.org/things"
+	// +kubebuilder:validation:items:XValidation:rule="self.matches('^[a-z0-9][a-z0-9.-]*(/[a-z0-9-]+)?$')",message="rewrite.resources must use the format printed by `kubectl baokms evidence`, such as secrets or example.org/things"
 	Resources []string `json:"resources"`
 	// EtcdQuotaBytes is the value of etcd's --quota-backend-bytes. Migrations start only if the
 	// database and a second copy of the resources fit within 90% of it. If unset, the manager

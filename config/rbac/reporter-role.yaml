@@ -25,10 +25,3 @@ rules:
   - kmsnodereports/status
   verbs:
   - patch
-- apiGroups:
-  - kms.baokms.io
-  resources:
-  - kmsrotationplans
-  verbs:
-  - list
-  - watch

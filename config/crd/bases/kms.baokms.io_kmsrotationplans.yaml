@@ -527,7 +527,7 @@ spec:
                       x-kubernetes-validations:
                       - message: rewrite.resources must use the format printed by
                           `kubectl baokms evidence`, such as secrets or example.org/things
-                        rule: self.matches('^[a-z0-9.-]+(/[a-z0-9-]+)?$')
+                        rule: self.matches('^[a-z0-9][a-z0-9.-]*(/[a-z0-9-]+)?$')
                     maxItems: 64
                     minItems: 1
                     type: array

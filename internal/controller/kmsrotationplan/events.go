@@ -14,39 +14,47 @@ import (
 // maxNoteBytes is the API limit on the length of an Event note.
 const maxNoteBytes = 1024
 
-// transition is a condition whose status changed.
+// transition is a condition change that is recorded as an Event.
 type transition struct {
 	condition metav1.Condition
 	// isWarning selects the Warning event type.
 	isWarning bool
 }
 
-// conditionTransitions returns the conditions whose status changed, in status order. A new
-// condition is included only if it is True, so that a new plan does not emit an Event for every
-// unmet condition.
-func conditionTransitions(old, current []metav1.Condition) []transition {
+// conditionTransitions returns the condition changes to record, in status order.
+func conditionTransitions(old []metav1.Condition, status *v1alpha1.KMSRotationPlanStatus) []transition {
 	var result []transition
-	for _, c := range current {
-		oldStatus := metav1.ConditionUnknown
-		known := false
-		if o := meta.FindStatusCondition(old, c.Type); o != nil {
-			oldStatus, known = o.Status, true
+	for _, c := range status.Conditions {
+		if isTransition(meta.FindStatusCondition(old, c.Type), c) {
+			result = append(result, transition{c, isWarningTransition(c, meta.IsStatusConditionTrue(old, c.Type), status.Phase)})
 		}
-		if oldStatus == c.Status || !known && c.Status != metav1.ConditionTrue {
-			continue
-		}
-		result = append(result, transition{c, isWarningTransition(c.Type, oldStatus, c.Status) && c.Reason != assess.ReasonFinished})
 	}
 	return result
 }
 
-// isWarningTransition reports whether the plan became Degraded or another condition stopped being
-// True.
-func isWarningTransition(condition string, oldStatus, newStatus metav1.ConditionStatus) bool {
-	if condition == v1alpha1.ConditionDegraded {
-		return newStatus == metav1.ConditionTrue
+// isTransition reports whether the change from old, which can be nil, warrants an Event.
+func isTransition(old *metav1.Condition, c metav1.Condition) bool {
+	switch {
+	case c.Type == v1alpha1.ConditionReconciling:
+		return false // Ready or Stalled changes at the same time
+	case c.Type == v1alpha1.ConditionRetired:
+		return old == nil || old.Reason != c.Reason // an approval and its lapse are both False
+	case old == nil:
+		return c.Status == metav1.ConditionTrue // a new plan has many unmet conditions
 	}
-	return oldStatus == metav1.ConditionTrue
+	return old.Status != c.Status
+}
+
+// isWarningTransition reports whether the plan stalled, a retirement failed, or a condition stopped
+// being True for a cause other than routine progress.
+func isWarningTransition(c metav1.Condition, wasTrue bool, phase v1alpha1.Phase) bool {
+	switch c.Type {
+	case v1alpha1.ConditionStalled:
+		return c.Status == metav1.ConditionTrue
+	case v1alpha1.ConditionRetired:
+		return c.Status == metav1.ConditionFalse && c.Reason != assess.ReasonApproved
+	}
+	return wasTrue && (phase == v1alpha1.Observing || phase == v1alpha1.Degraded)
 }
 
 // emitEvent records an Event for a transition. The Event reason is derived from the condition type
@@ -70,7 +78,7 @@ func eventObject(plan *v1alpha1.KMSRotationPlan, condition string) *v1alpha1.KMS
 		TypeMeta:   metav1.TypeMeta{APIVersion: v1alpha1.GroupVersion.String(), Kind: "KMSRotationPlan"},
 		ObjectMeta: metav1.ObjectMeta{Name: plan.Name, UID: plan.UID},
 	}
-	if condition == v1alpha1.ConditionRetirementApproved {
+	if condition == v1alpha1.ConditionRetired {
 		ref.ResourceVersion = plan.ResourceVersion
 	}
 	return ref

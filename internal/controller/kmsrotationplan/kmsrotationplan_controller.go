@@ -90,7 +90,7 @@ func (r *Reconciler) plansForReport(ctx context.Context, o client.Object) []reco
 
 // plansWithSelector maps a Node event to all plans that select nodes by label.
 func (r *Reconciler) plansWithSelector(ctx context.Context, _ client.Object) []reconcile.Request {
-	return r.requestsForPlans(ctx, func(p *v1alpha1.KMSRotationPlan) bool { return p.Spec.Nodes.Selector != nil })
+	return r.requestsForPlans(ctx, func(p *v1alpha1.KMSRotationPlan) bool { return p.Spec.Nodes.EffectiveSelector() != nil })
 }
 
 // requestsForPlans returns a reconcile request for each matching plan.

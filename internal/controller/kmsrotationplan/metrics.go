@@ -21,15 +21,14 @@ var (
 	nodesDesc = prometheus.NewDesc("baokms_manager_plan_nodes",
 		"Number of nodes in the plan.", []string{"plan"}, nil)
 	convergedDesc = prometheus.NewDesc("baokms_manager_plan_nodes_converged",
-		"Number of nodes in the plan that are ready, use the target key and have no pending version.", []string{"plan"}, nil)
+		"Number of nodes in the plan that are ready, use the newest key and have no pending version.", []string{"plan"}, nil)
 	ageDesc = prometheus.NewDesc("baokms_manager_report_age_seconds",
 		"Seconds since the provider last responded to the node reporter. Never negative.", []string{"report", "node"}, nil)
 )
 
 // phases lists the values of the phase label.
 var phases = []v1alpha1.Phase{
-	v1alpha1.Observing, v1alpha1.Rotating, v1alpha1.Settling, v1alpha1.RewriteSafe,
-	v1alpha1.AwaitingReview, v1alpha1.Approved, v1alpha1.Applying, v1alpha1.Retired, v1alpha1.Degraded,
+	v1alpha1.Observing, v1alpha1.Rotating, v1alpha1.Settling, v1alpha1.Rewriting, v1alpha1.Retiring, v1alpha1.Steady, v1alpha1.Degraded,
 }
 
 const phaseNone = "none"

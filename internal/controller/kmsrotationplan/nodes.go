@@ -19,10 +19,11 @@ func nodeMetadata() *metav1.PartialObjectMetadata {
 
 // resolveNodes returns the node names that the plan lists or selects.
 func (r *Reconciler) resolveNodes(ctx context.Context, plan *v1alpha1.KMSRotationPlan) ([]string, error) {
-	if plan.Spec.Nodes.Selector == nil {
+	labelSelector := plan.Spec.Nodes.EffectiveSelector()
+	if labelSelector == nil {
 		return plan.Spec.Nodes.Names, nil
 	}
-	selector, err := metav1.LabelSelectorAsSelector(plan.Spec.Nodes.Selector)
+	selector, err := metav1.LabelSelectorAsSelector(labelSelector)
 	if err != nil {
 		return nil, &selectorError{err}
 	}

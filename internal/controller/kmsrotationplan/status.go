@@ -42,7 +42,7 @@ func (r *Reconciler) patchStatus(ctx context.Context, plan *v1alpha1.KMSRotation
 		return false, fmt.Errorf("writing the status: %w", err)
 	}
 	r.conflicts.recordWrite(plan.Name, updated.ResourceVersion, &status)
-	for _, t := range conditionTransitions(plan.Status.Conditions, status.Conditions) {
+	for _, t := range conditionTransitions(plan.Status.Conditions, &status) {
 		r.emitEvent(plan, t)
 	}
 	return false, nil

@@ -126,16 +126,40 @@ func duplicateAPIServer(e *evaluation) (reason, message string) {
 	return "", ""
 }
 
-// noEncryptedWrites matches if an API server polls the provider but has not written with it. This
-// is normal in an idle cluster, so it does not block a rewrite.
+// hasEncrypted reports whether the node's API server has written with the provider since it loaded
+// its configuration.
+func (n *node) hasEncrypted() bool {
+	return n.apiServer != nil && n.report.HasAnyKey(n.apiServer.WriteKeyIDHashes)
+}
+
+// findVerifiedConfiguration returns the hash of an EncryptionConfiguration with which an API server
+// has written through the provider, or "". A plaintext write discards the proof.
+func (e *evaluation) findVerifiedConfiguration() string {
+	if e.matches(plaintextWrites) {
+		return ""
+	}
+	for _, n := range e.nodes {
+		if n.hasEncrypted() && n.apiServer.ConfigurationHash != "" {
+			return n.apiServer.ConfigurationHash
+		}
+	}
+	return e.prev.VerifiedConfigurationHash
+}
+
+// noEncryptedWrites matches an API server that has neither written with the provider nor loaded the
+// verified configuration. It might list identity first, in which case a migration would decrypt
+// every object.
 func noEncryptedWrites(e *evaluation) (reason, message string) {
+	unverified := e.nodeNames(func(n *node) bool {
+		return !n.hasEncrypted() && (e.verifiedConfiguration == "" || n.apiServer.ConfigurationHash != e.verifiedConfiguration)
+	})
 	return ReasonNoEncryptedWrites,
-		sentenceEndingIn("The API server has not encrypted an object with this provider since it loaded its configuration on",
-			e.nodeNames(func(n *node) bool { return !slices.Contains(n.apiServer.WriteKeyIDHashes, e.key.KeyIDHash) }),
-			"Either it is idle, or another provider is listed first. To confirm, create or update a Secret through that API server.")
+		sentenceEndingIn("No write through this provider was observed with the EncryptionConfiguration on", unverified,
+			"Either the API servers are idle, or another provider is listed first. To confirm, create a Secret.")
 }
 
 func activeKeyInUse(e *evaluation) (reason, message string) {
-	return ReasonActiveKeyInUse, fmt.Sprintf("%s: the API server has encrypted objects with this provider, and its current key is %s.",
+	return ReasonActiveKeyInUse, fmt.Sprintf("%s: the API server's configuration was observed to encrypt with this provider, and "+
+		"its current key is %s.",
 		e.formatAllNodes(), formatKey(*e.key))
 }

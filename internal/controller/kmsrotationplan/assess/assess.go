@@ -1,7 +1,6 @@
 package assess
 
 import (
-	"fmt"
 	"slices"
 	"time"
 
@@ -68,43 +67,40 @@ type evaluation struct {
 
 	nodes           []*node
 	unexpectedNodes []string    // nodes that report this provider but are not in the plan
+	excludedNodes   []*node     // nodes in spec.nodes.except that have a report
 	key             *report.Key // the active key of all nodes; nil if they differ
 	keyMismatch     string      // describes nodes that use different Transit keys, if any
-	newest          *v1alpha1.ObservedKey
+	history         []v1alpha1.KeyRecord
+	// verifiedConfiguration is the value of status.verifiedConfigurationHash.
+	verifiedConfiguration string
 	// convergedSince and safeAfter are nil while the settle timer is stopped.
 	convergedSince, safeAfter *metav1.Time
-	retirement                *retirement // nil if not requested
-	rewrite                   *rewrite    // nil if not requested
+	minimum                   *v1alpha1.EncryptionMinimum
+	retirement                *v1alpha1.RetirementStatus // nil if not requested
+	rewrite                   *rewrite                   // nil if not requested
 
 	results map[string]conditionResult
+	next    *v1alpha1.NextStep
 	phase   v1alpha1.Phase
 }
 
 // Assess evaluates a plan and returns its new status.
 func Assess(in Input) Output {
-	if isRetired(in.Plan) {
-		return Output{Status: finalStatus(in.Plan.Status, in.Now)}
-	}
 	if len(in.Nodes) > MaxNodes {
 		return tooManyNodes(in)
 	}
 	e := newEvaluation(in)
-	e.observeNodes(in)
-	e.key, e.keyMismatch = e.commonKey(), e.describeKeyMismatch()
-	e.newest = e.newestKey()
-	e.updateSettleTimer()
+	e.observe(in)
 	e.retirement = e.evaluateRetirement()
-	e.rewrite = e.evaluateRewrite(in)
+	e.rewrite = e.evaluateRewrite(in.Migrator)
+	e.recordMilestones()
 	for _, c := range conditionRules {
-		e.results[c.name] = c.evaluate(e)
+		if e.hasCondition(c.name) {
+			e.results[c.name] = c.evaluate(e)
+		}
 	}
-	e.phase = e.computePhase()
-	e.results[v1alpha1.ConditionReady] = e.evaluateReady()
-	s := e.buildStatus()
-	if e.phase == v1alpha1.Retired {
-		return Output{Status: finalStatus(s, in.Now)}
-	}
-	out := e.renewStatus(s)
+	e.setNextStep(e.chooseNextStep())
+	out := e.renewStatus(e.buildStatus())
 	if e.rewrite != nil {
 		out.Migrations = e.rewrite.missing
 	}
@@ -123,6 +119,16 @@ func newEvaluation(in Input) *evaluation {
 	return e
 }
 
+// observe derives the state that depends on neither spec.rewrite nor spec.retirement.
+func (e *evaluation) observe(in Input) {
+	e.observeNodes(in)
+	e.key, e.keyMismatch = e.commonKey(), e.describeKeyMismatch()
+	e.history = e.extendHistory()
+	e.verifiedConfiguration = e.findVerifiedConfiguration()
+	e.updateSettleTimer()
+	e.minimum = e.trackEncryptionMinimum()
+}
+
 // observeNodes builds the sorted, deduplicated node list, omitting spec.nodes.except. It records
 // any other node with a current report for the provider as unexpected.
 func (e *evaluation) observeNodes(in Input) {
@@ -134,7 +140,10 @@ func (e *evaluation) observeNodes(in Input) {
 	for i := range in.Reports {
 		switch r := &in.Reports[i]; {
 		case r.Spec.ProviderName != e.plan.Spec.ProviderName:
-			if reportByNode[r.Spec.NodeName] == nil { // a node of another cluster, or a wrong spec.providerName
+			// This is a node of another cluster, or spec.providerName is wrong. The choice among
+			// several such reports must not depend on their order.
+			other := reportByNode[r.Spec.NodeName]
+			if other == nil || other.Spec.ProviderName != e.plan.Spec.ProviderName && r.Name < other.Name {
 				reportByNode[r.Spec.NodeName] = r
 			}
 		case r.Name == r.Spec.ReportName(): // CEL cannot verify a hashed provider name
@@ -159,6 +168,11 @@ func (e *evaluation) observeNodes(in Input) {
 		}
 	}
 	slices.Sort(e.unexpectedNodes)
+	for _, name := range e.plan.Spec.Nodes.Except {
+		if r := reportByNode[name]; r != nil {
+			e.excludedNodes = append(e.excludedNodes, e.observeNode(name, r, nil))
+		}
+	}
 }
 
 // scheduleRequeue records a time at which the result could change, keeping the earliest future one.
@@ -171,6 +185,23 @@ func (e *evaluation) scheduleRequeue(t time.Time) {
 // isTrue reports whether a condition evaluated to True.
 func (e *evaluation) isTrue(condition string) bool {
 	return e.results[condition].status == metav1.ConditionTrue
+}
+
+// matches reports whether a rule matches.
+func (e *evaluation) matches(r rule) bool {
+	_, message := r(e)
+	return message != ""
+}
+
+// hasCondition reports whether a condition applies to the plan's spec.
+func (e *evaluation) hasCondition(name string) bool {
+	switch name {
+	case v1alpha1.ConditionRewritten:
+		return e.plan.Spec.Rewrite != nil
+	case v1alpha1.ConditionRetired:
+		return e.plan.Spec.Retirement != nil
+	}
+	return true
 }
 
 // nodeNames returns the names of the matching nodes.
@@ -198,28 +229,31 @@ func (e *evaluation) groupNodes(keyFunc func(*node) string) map[string][]string 
 // buildStatus assembles the status from the evaluated state.
 func (e *evaluation) buildStatus() v1alpha1.KMSRotationPlanStatus {
 	s := v1alpha1.KMSRotationPlanStatus{
-		ObservedGeneration: e.plan.Generation,
-		Phase:              e.phase,
-		ConvergedSince:     e.convergedSince,
-		RewriteSafeAfter:   e.safeAfter,
-		NewestKey:          e.newest,
-		Summary:            e.buildSummary(),
-		Conditions:         e.buildConditions(),
+		ObservedGeneration:        e.plan.Generation,
+		Phase:                     e.phase,
+		ConvergedSince:            e.convergedSince,
+		RewriteSafeAfter:          e.safeAfter,
+		Next:                      e.next,
+		VerifiedConfigurationHash: e.verifiedConfiguration,
+		EncryptionMinimum:         e.minimum,
+		Retirement:                e.retirement,
+		RetiredBefore:             e.retiredBefore(),
+		LapsedDigests:             e.lapsedDigests(),
+		History:                   e.history,
+		Summary:                   e.buildSummary(),
+		Conditions:                e.buildConditions(),
 	}
 	if k := e.key; k != nil {
 		s.ActiveKeyIDHash, s.ActiveTransitVersion = k.KeyIDHash, clampInt32(k.TransitVersion)
 	}
-	if e.retirement != nil {
-		s.Retirement = e.retirement.buildStatus()
+	if e.isTrue(v1alpha1.ConditionMinimumSafe) {
+		s.SafeMinDecryptionVersion = e.targetMinimum()
 	}
 	if e.rewrite != nil && len(e.rewrite.status.Resources) > 0 {
 		s.Rewrite = &e.rewrite.status
 	}
-	blocked := e.retirement != nil && e.applyBlocker() != ""
 	for _, n := range e.nodes {
-		if e.retirement != nil {
-			n.status.Retirement = e.retirement.nodeStatus(n.name, blocked)
-		}
+		n.status.Retirement = e.buildNodeRetirement(n)
 		s.Nodes = append(s.Nodes, n.status)
 	}
 	return s
@@ -239,9 +273,13 @@ func (e *evaluation) buildConditions() []metav1.Condition {
 		all = append(all, c)
 	}
 	for _, c := range conditionRules {
-		add(c.name)
+		if e.hasCondition(c.name) {
+			add(c.name)
+		}
 	}
-	add(v1alpha1.ConditionReady)
+	for _, name := range healthConditions {
+		add(name)
+	}
 	return all
 }
 
@@ -252,6 +290,10 @@ func (e *evaluation) renewStatus(s v1alpha1.KMSRotationPlanStatus) Output {
 	if e.convergedSince != nil && e.now.Before(e.safeAfter.Time) {
 		lifetime = settlingStatusTTL
 		e.scheduleRequeue(e.safeAfter.Time)
+	}
+	if m := e.minimum; m != nil && !m.Settled {
+		lifetime = settlingStatusTTL
+		e.scheduleRequeue(m.ScanAfter.Time)
 	}
 	until := ceilSecond(e.now.Add(lifetime))
 	s.ValidUntil = &until
@@ -270,6 +312,9 @@ func (e *evaluation) isUnchanged(s *v1alpha1.KMSRotationPlanStatus) bool {
 	}
 	normalized := s.DeepCopy()
 	normalized.ValidUntil = e.prev.ValidUntil
+	if e.prev.Next != nil && isSameEstimate(s.Next.NotBefore, e.prev.Next.NotBefore) {
+		normalized.Next.NotBefore = e.prev.Next.NotBefore
+	}
 	for i := range normalized.Nodes {
 		n, p := &normalized.Nodes[i], &e.prev.Nodes[i]
 		if n.LastSeen != nil && p.LastSeen != nil {
@@ -284,36 +329,6 @@ func (e *evaluation) isUnchanged(s *v1alpha1.KMSRotationPlanStatus) bool {
 
 func isSameEstimate(a, b *metav1.Time) bool {
 	return a != nil && b != nil && a.Sub(b.Time).Abs() <= estimateTolerance
-}
-
-// isRetired reports whether the retirement in the current spec has completed.
-func isRetired(p *v1alpha1.KMSRotationPlan) bool {
-	c := meta.FindStatusCondition(p.Status.Conditions, v1alpha1.ConditionRetirementApplied)
-	return p.Status.Phase == v1alpha1.Retired && p.Spec.Retirement != nil && c != nil &&
-		c.Status == metav1.ConditionTrue && c.ObservedGeneration == p.Generation
-}
-
-// finalStatus returns the status of a completed plan. It keeps the outcome and drops the node
-// state, which the next rotation would make obsolete.
-func finalStatus(s v1alpha1.KMSRotationPlanStatus, now time.Time) v1alpha1.KMSRotationPlanStatus {
-	result := v1alpha1.KMSRotationPlanStatus{ObservedGeneration: s.ObservedGeneration, Phase: v1alpha1.Retired,
-		Rewrite: s.Rewrite.DeepCopy(), Retirement: s.Retirement.DeepCopy(), Summary: s.Summary.DeepCopy()}
-	// Count every node, although the last provider might still be restarting.
-	result.Summary.Nodes = fmt.Sprintf("%d/%[1]d", s.Retirement.NodesApplied)
-	for _, c := range s.Conditions {
-		switch c.Type {
-		case v1alpha1.ConditionRetirementPlanned, v1alpha1.ConditionRetirementApproved,
-			v1alpha1.ConditionRetirementApplied, v1alpha1.ConditionReady:
-		default:
-			if c.Status != metav1.ConditionUnknown {
-				c.LastTransitionTime = floorSecond(now)
-			}
-			c.Status, c.Reason, c.Message = metav1.ConditionUnknown, ReasonFinished,
-				"The plan is complete and no longer observes nodes. Create a new plan for the next rotation."
-		}
-		result.Conditions = append(result.Conditions, c)
-	}
-	return result
 }
 
 // ceilSecond and floorSecond round t to the precision of API timestamps.

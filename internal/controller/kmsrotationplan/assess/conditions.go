@@ -9,9 +9,9 @@ import (
 // A rule tests for one reason of a condition. It returns an empty message if it does not match.
 type rule func(*evaluation) (reason, message string)
 
-// conditionRules defines every condition except Ready, in status order. The first matching step
-// determines a condition. If several rules in that step match, the first supplies the reason and
-// their messages are concatenated.
+// conditionRules defines every condition except the health conditions, in status order. The first
+// matching step determines a condition. If several rules in that step match, the first supplies the
+// reason and their messages are concatenated.
 var conditionRules = []struct {
 	name     string
 	evaluate func(*evaluation) conditionResult
@@ -26,15 +26,7 @@ var conditionRules = []struct {
 		falseIf(notConvergedRules...),
 		trueIf(allAgree),
 	)},
-	{v1alpha1.ConditionAPIServersAgree, firstMatch(
-		unknownIf(noNodes),
-		falseIf(apiServerMismatchRules...),
-		unknownIf(notConverged),
-		unknownIf(metricsUnavailable),
-		unknownIf(duplicateAPIServer),
-		unknownIf(noEncryptedWrites),
-		trueIf(activeKeyInUse),
-	)},
+	{v1alpha1.ConditionAPIServersAgree, apiServersAgree},
 	{v1alpha1.ConditionRewriteSafe, firstMatch(
 		unknownIf(noNodes),
 		settleBlocker,
@@ -42,14 +34,16 @@ var conditionRules = []struct {
 		trueIf(settleTimeElapsed),
 	)},
 	{v1alpha1.ConditionRewritten, firstMatch(
-		unknownIf(rewriteNotRequested),
 		unknownIf(noNodes),
-		trueIf(rewriteVerified),
-		falseIf(remoteCluster),
-		falseIf(cannotMigrate),
+		falseIf(migrationsUnreadable),
 		falseIf(rewriteFailed, invalidResources, spaceCheckFailed, rewriteInProgress),
-		falseIf(rewriteNotSafe),
+		trueIf(rewriteVerified),
 		unknownIf(rewriteUnverified),
+		unknownIf(noOlderVersions),
+		unknownIf(remoteCluster),
+		falseIf(rewriteNotSafe),
+		falseIf(noMigrationAPI),
+		falseIf(encryptionUnconfirmed),
 	)},
 	{v1alpha1.ConditionPreflightPassed, firstMatch(
 		unknownIf(noNodes),
@@ -59,52 +53,46 @@ var conditionRules = []struct {
 		trueIf(passedWithWarnings),
 		trueIf(allPassed),
 	)},
-	{v1alpha1.ConditionRetirementPlanned, firstMatch(
-		unknownIf(retirementNotRequested),
-		unknownIf(noNodes),
-		falseIf(planRefused),
-		falseIf(plansDiffer),
-		unknownIf(nodesNotReporting),
-		unknownIf(awaitingPlans),
-		trueIf(nothingToRemove),
-		trueIf(sameVersions),
-	)},
-	{v1alpha1.ConditionRetirementApproved, firstMatch(
-		unknownIf(retirementNotRequested),
-		unknownIf(noNodes),
-		trueIf(digestApproved),
-		falseIf(planChanged),
-		falseIf(digestUnknown),
-		falseIf((*evaluation).nextApprovalStep),
-	)},
-	{v1alpha1.ConditionRetirementApplied, firstMatch(
-		unknownIf(retirementNotRequested),
-		unknownIf(noNodes),
-		unknownIf(appliedWhenLastSeen),
-		trueIf(nothingToRemove),
-		falseIf(noValidApproval),
-		falseIf(notApplied),
+	{v1alpha1.ConditionRetired, firstMatch(
+		falseIf(retirementRejected),
+		falseIf(approvedButNotApplied),
+		falseIf(versionsReturned),
+		unknownIf(registriesUnknown),
 		trueIf(allApplied),
 	)},
-	{v1alpha1.ConditionDegraded, firstMatch(
-		unknownIf(noNodes),
-		trueIf(conflictRules...),
-		trueIf(planChanged, appliedWithoutApproval),
-		unknownIf(nodesNotReporting),
-		falseIf(reportsConsistent),
+	{v1alpha1.ConditionMinimumSafe, firstMatch(
+		falseIf(conflictRules...),
+		falseIf(appliedWithoutApproval),
+		falseIf(versionsRetained),
+		falseIf(retirementRejected),
+		unknownIf(registriesUnknown),
+		falseIf(nothingRetired),
+		unknownIf(nodesNotReady),
+		unknownIf(otherProvidersFound),
+		trueIf(versionsRetired),
 	)},
 }
 
 var (
 	// notConvergedRules detect nodes that have not converged.
-	notConvergedRules = []rule{nodesNotReporting, nodesNotReady, rotationPending, keysDiffer, notTargetVersion}
+	notConvergedRules = []rule{nodesNotReporting, nodesNotReady, rotationPending, keysDiffer}
 	// apiServerMismatchRules detect API servers whose writes a rewrite could miss.
 	apiServerMismatchRules = []rule{plaintextWrites, providerUnused, otherKeyInUse, configurationsDiffer}
-	// conflictRules block rewriting, approving and applying, regardless of any existing approval.
+	// apiServersAgree evaluates the APIServersAgree condition, which migrations also depend on.
+	apiServersAgree = firstMatch(
+		unknownIf(noNodes),
+		falseIf(apiServerMismatchRules...),
+		unknownIf(notConverged),
+		unknownIf(metricsUnavailable),
+		unknownIf(duplicateAPIServer),
+		unknownIf(noEncryptedWrites),
+		trueIf(activeKeyInUse),
+	)
+	// conflictRules block rewriting and applying a retirement, regardless of any existing approval.
 	conflictRules = []rule{nodesDiverged, unexpectedNodes, keyVersionRegressed}
 	// settleBlocker returns the first result that stops the settle timer.
 	settleBlocker = firstMatch(falseIf(nodesDiverged), falseIf(unexpectedNodes), falseIf(keyVersionRegressed),
-		falseIf(notConverged), falseIf(checksFailed), falseIf(minEncryptionVersionTooLow), falseIf(apiServerMismatchRules...))
+		falseIf(notConverged), falseIf(checksFailed), falseIf(apiServerMismatchRules...))
 )
 
 // conditionResult is the status, reason and message of a condition. The zero value means no match.
@@ -113,11 +101,13 @@ type conditionResult struct {
 	reason, message string
 }
 
+func (r conditionResult) matched() bool { return r.reason != "" }
+
 // firstMatch returns a function that yields the result of the first matching step.
 func firstMatch(steps ...func(*evaluation) conditionResult) func(*evaluation) conditionResult {
 	return func(e *evaluation) conditionResult {
 		for _, step := range steps {
-			if v := step(e); v.reason != "" {
+			if v := step(e); v.matched() {
 				return v
 			}
 		}
@@ -152,23 +142,21 @@ func statusIf(status metav1.ConditionStatus, rules []rule) func(*evaluation) con
 	}
 }
 
-// Condition reasons. The Ready condition uses the phase as its reason unless evaluation is skipped.
+// Reasons of conditions and of the next step. A health condition with nothing to report uses the
+// phase as its reason.
 const (
 	ReasonNoNodes           = "NoNodes"           // the plan's node set is empty
 	ReasonNodesNotReporting = "NodesNotReporting" // a node has no valid report
-	ReasonNotRequested      = "NotRequested"      // the spec requests no retirement or no rewrite
-	ReasonFinished          = "Finished"          // the plan is retired and no longer observes nodes
 
 	ReasonAllReporting    = "AllReporting"    // every node has a valid report
 	ReasonReportsMissing  = "ReportsMissing"  // a node has no report, or an empty one
 	ReasonReportsTooOld   = "ReportsTooOld"   // a report has reached reportMaxAge
 	ReasonReportsUnusable = "ReportsUnusable" // a report has the wrong provider name or an implausible timestamp
 
-	ReasonAllAgree         = "AllAgree"         // all nodes are ready, use the same key and have no pending version
-	ReasonNodesNotReady    = "NodesNotReady"    // a provider reports that it is not ready
-	ReasonRotationPending  = "RotationPending"  // a version is awaiting promotion on a node
-	ReasonKeysDiffer       = "KeysDiffer"       // the nodes encrypt with different keys
-	ReasonNotTargetVersion = "NotTargetVersion" // the nodes' common version is not the target
+	ReasonAllAgree        = "AllAgree"        // all nodes are ready, use the same key and have no pending version
+	ReasonNodesNotReady   = "NodesNotReady"   // a provider reports that it is not ready
+	ReasonRotationPending = "RotationPending" // a version is awaiting promotion on a node
+	ReasonKeysDiffer      = "KeysDiffer"      // the nodes encrypt with different keys
 
 	ReasonActiveKeyInUse       = "ActiveKeyInUse"       // every API server uses the nodes' active key
 	ReasonPlaintextWrites      = "PlaintextWrites"      // an API server stores resources unencrypted
@@ -179,14 +167,15 @@ const (
 	ReasonMetricsUnavailable   = "MetricsUnavailable"   // an API server's metrics are unavailable
 	ReasonDuplicateAPIServer   = "DuplicateAPIServer"   // two reporters read the same API server
 
-	ReasonSettled                    = "Settled"                    // continuously converged for settleTime
-	ReasonSettling                   = "Settling"                   // converged for less than settleTime
-	ReasonNotConverged               = "NotConverged"               // the nodes are not converged
-	ReasonMinEncryptionVersionTooLow = "MinEncryptionVersionTooLow" // OpenBao still allows encryption with old versions
+	ReasonSettled      = "Settled"      // continuously converged for settleTime
+	ReasonSettling     = "Settling"     // converged for less than settleTime
+	ReasonNotConverged = "NotConverged" // the nodes are not converged
 
 	ReasonRewriteVerified      = "RewriteVerified"      // valid evidence confirms the rewrite
-	ReasonRewriteUnverified    = "RewriteUnverified"    // the migrations succeeded, but evidence is missing
-	ReasonRewriting            = "Rewriting"            // a migration is pending or running
+	ReasonRewriteUnverified    = "RewriteUnverified"    // the rewrite succeeded, but no scan confirms it
+	ReasonRewriting            = "Rewriting"            // a migration is running
+	ReasonMigrationPending     = "MigrationPending"     // Kubernetes has not started a migration
+	ReasonNoOlderVersions      = "NoOlderVersions"      // the nodes retain only the active version
 	ReasonRewriteFailed        = "RewriteFailed"        // a migration failed
 	ReasonInvalidResources     = "InvalidResources"     // a requested resource cannot be rewritten
 	ReasonInsufficientSpace    = "InsufficientSpace"    // the migrations could exceed etcd's quota
@@ -201,22 +190,22 @@ const (
 	ReasonChecksFailed       = "ChecksFailed"       // a check failed
 	ReasonChecksUnknown      = "ChecksUnknown"      // no check failed, but some could not be evaluated
 
-	ReasonSameVersions    = "SameVersions"    // the retirement removes the same versions on every node
-	ReasonNothingToRemove = "NothingToRemove" // no node has anything to remove
-	ReasonPlanRefused     = "PlanRefused"     // a provider rejected the planning request
-	ReasonPlansDiffer     = "PlansDiffer"     // the nodes would not remove the same versions
-	ReasonAwaitingPlans   = "AwaitingPlans"   // a node has not reported its retirement plan yet
+	ReasonApproved          = "Approved"          // the retirement is valid and not fully applied
+	ReasonAllApplied        = "AllApplied"        // every node has applied the retirement
+	ReasonAlreadyRetired    = "AlreadyRetired"    // the versions were retired before the manifest was applied
+	ReasonVersionsReturned  = "VersionsReturned"  // a node retains a version of a completed retirement
+	ReasonRetirementInvalid = "RetirementInvalid" // the retirement is malformed or was edited
+	ReasonWrongCluster      = "WrongCluster"      // the retirement has another cluster's fingerprint
+	ReasonKeyRotated        = "KeyRotated"        // a rotation interrupted the retirement
+	ReasonPlanChanged       = "PlanChanged"       // a node changed, joined or left
+	ReasonEtcdRestored      = "EtcdRestored"      // a scan has a revision that etcd has not reached
+	ReasonApprovalLapsed    = "ApprovalLapsed"    // a lapsed retirement was applied again
 
-	ReasonApproved        = "Approved"        // approvedDigest is the current digest
-	ReasonNotApproved     = "NotApproved"     // there is no valid approval
-	ReasonEvidenceMissing = "EvidenceMissing" // the spec has no evidence of a rewrite
-	ReasonEvidenceTooOld  = "EvidenceTooOld"  // the rewrite started before evidenceFrom
-	ReasonPlanChanged     = "PlanChanged"     // a change invalidated the approval
-	ReasonDigestUnknown   = "DigestUnknown"   // this plan never published approvedDigest
+	ReasonMinEncryptionVersionTooLow = "MinEncryptionVersionTooLow" // OpenBao allows encryption with old versions
 
-	ReasonScanMissing          = "ScanMissing"          // the evidence has no scan of the nodes' etcd cluster
+	ReasonScanMissing          = "ScanMissing"          // the retirement has no scan of the nodes' etcd cluster
 	ReasonScanIncomplete       = "ScanIncomplete"       // a scan's source might lack stored objects
-	ReasonScanTooOld           = "ScanTooOld"           // a scan might predate evidenceFrom
+	ReasonScanTooOld           = "ScanTooOld"           // a scan might predate a write with an old version
 	ReasonAfterRevisionMissing = "AfterRevisionMissing" // a scan of another etcd cluster has no afterRevision
 	ReasonActiveKeyNotFound    = "ActiveKeyNotFound"    // no scan found the active key in use
 	ReasonOldVersionsInUse     = "OldVersionsInUse"     // live objects require a version being retired
@@ -226,18 +215,23 @@ const (
 	ReasonUnknownKeyInUse      = "UnknownKeyInUse"      // objects require a key that is in no node's registry
 	ReasonEncryptionUnknown    = "EncryptionUnknown"    // a scan found an unrecognized encryption format
 
-	ReasonAllApplied    = "AllApplied"    // every node has applied the retirement
-	ReasonPartlyApplied = "PartlyApplied" // some nodes have applied the retirement
-	ReasonNotApplied    = "NotApplied"    // no node has applied the retirement
+	ReasonVersionsRetired     = "VersionsRetired"     // all nodes tolerate a raised min_decryption_version
+	ReasonVersionsRetained    = "VersionsRetained"    // a raised minimum would make a node unhealthy
+	ReasonNothingRetired      = "NothingRetired"      // all nodes retain version 1
+	ReasonOtherProvidersFound = "OtherProvidersFound" // other providers' data requires old versions
+	ReasonVersionsBlocked     = "VersionsBlocked"     // min_decryption_version blocks a retained version
+	ReasonOldVersionsDecrypt  = "OldVersionsDecrypt"  // the nodes retain versions that could be retired
+
+	ReasonWaitingForTime     = "WaitingForTime"     // the plan is expected to advance unattended
+	ReasonWaitingForOperator = "WaitingForOperator" // the plan needs a routine manual step
 
 	ReasonNodesDiverged          = "NodesDiverged"          // nodes cannot decrypt each other's data
 	ReasonUnexpectedNodes        = "UnexpectedNodes"        // a node outside the plan reports the same provider
 	ReasonKeyVersionRegressed    = "KeyVersionRegressed"    // a node uses a superseded key
 	ReasonAppliedWithoutApproval = "AppliedWithoutApproval" // a node applied an unapproved retirement
-	ReasonConsistent             = "Consistent"             // no report conflicts with the plan
 )
 
-// Reasons for skipping evaluation. They are set on every condition, including Ready.
+// Reasons for skipping evaluation. They are set on every condition except Reconciling.
 const (
 	ReasonTooManyNodes    = "TooManyNodes"    // the selector matches more than MaxNodes
 	ReasonStatusTooLarge  = "StatusTooLarge"  // the status exceeds the object size limit

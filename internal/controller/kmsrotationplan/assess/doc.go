@@ -1,36 +1,34 @@
 // Package assess computes the status of a KMSRotationPlan from the plan, the node reports and the
 // current time. It is deterministic and performs no I/O; all state that must persist is in the
-// previous status. Only the KMSRotationPlan controller calls it. See docs/design/manager.md.
-//
-// The package never concludes that a minimum version can safely be raised in OpenBao, because
-// reports cannot prove that. After a retirement, it reports the scan results and their limits.
+// previous status. The controller calls it, and so do the client commands that act on live reports.
+// See docs/design/manager.md.
 //
 // # Evaluation
 //
-// Assess first derives report validity (node.go), convergence (rotation.go) and each node's
-// retirement plan (retirement.go). It then evaluates the ordered rules in conditions.go. Missing
-// information is never treated as success.
+// Assess first derives report validity (node.go), convergence (rotation.go), the encryption minimum
+// (minimum.go), and the state of the retirement and the rewrite. It then evaluates the ordered rules
+// in conditions.go and chooses the next step (next.go), which determines the phase and the health
+// conditions. Missing information is never treated as success, and no state ends the evaluation of
+// later reports.
 //
-// If the nodes cannot be listed or are too many, evaluation is skipped and every condition gives
-// the reason (limits.go). Key history and approvals are preserved. A report for the provider from a
-// node that the plan neither includes nor excludes makes the plan Degraded.
+// If the nodes cannot be listed or are too many, evaluation is skipped and the conditions give the
+// reason (limits.go). Key history and approvals are preserved.
 //
 // # Report validity
 //
 // A report is valid if it belongs to the plan's provider and is younger than reportMaxAge. A report
 // dated more than 30 seconds in the future is invalid because it would expire too late. A report
 // slightly older than one already observed comes from a stale cache and is also invalid. A node
-// without a valid report keeps its last known key and retirement data. A node with
+// without a valid report keeps its last known key and registry data. A node with
 // ProviderReachable=False is not ready, even if its last report is valid.
 //
 // # Settle timer
 //
 // convergedSince is the time since which all of the following have been true:
 //
-//   - Every node is ready, uses the target key and has no pending version.
+//   - Every node is ready, uses the same key and has no pending version.
 //   - No preflight check has failed, and no report conflicts with the plan.
 //   - No API server is known to use a different key or configuration (apiservers.go).
-//   - If a retirement is requested, min_encryption_version is at least beforeVersion.
 //
 // Any interruption restarts the timer. This includes a new node and a single expired report,
 // because the node's earlier state is unknown. Removing a node does not restart it.
@@ -40,26 +38,20 @@
 //
 // # Minimum encryption version
 //
-// Once every node has reported a min_encryption_version of at least beforeVersion for the whole
-// settle time, no node can write with a version being retired. evidenceFrom records that time, and
-// only a rewrite that starts then or later is accepted as evidence.
+// Once the settle timer has run for the whole settle time while every node reported a raised
+// min_encryption_version, no node can write with a lower version. status.encryptionMinimum records
+// that time, and only a retirement that is generated then or later is accepted.
 //
-// evidenceFrom is cleared if a node later observes a lower minimum, a node uses a different Transit
-// key, or an API server encrypts with a version being retired. A lagging OpenBao server is no
-// exception, because it does accept the old versions while it reports the lower minimum.
+// The record is cleared if a node later observes a lower minimum, a node uses a different Transit
+// key, or an API server encrypts with a lower version. A lagging OpenBao server is no exception,
+// because it does accept the old versions while it reports the lower minimum.
 //
 // # Scans
 //
-// Only a scan of etcd shows that every object was rewritten. Scans are dated by revision
-// (scans.go). evidenceRevision is the plan's resourceVersion at the first evaluation that finds
-// evidenceFrom in the status, so evidenceFrom was written at or before that revision. It is cleared
-// with evidenceFrom. It is also advanced if the status expires before a digest is published,
-// because etcd might have been restored.
-//
-// A scan of the etcd cluster that stores the plan must be above evidenceRevision. It must also be
-// below the plan's resourceVersion, because it was added to the spec afterward. A scan with a
-// higher revision predates a restore, and stays invalid after etcd reaches that revision again. For
-// any other etcd cluster, an administrator supplies the lower bound in afterRevision.
+// Only a scan of etcd shows that every object was rewritten (scans.go). A scan of the etcd cluster
+// that stores the plan must be above the revision at which the minimum was recorded as settled. It
+// must also be below the plan's resourceVersion, because it was added to the spec afterward. Scans
+// of other etcd clusters are dated by afterRevision and plannedAt.
 //
 // A scan must contain the active key. That identifies both the cluster and the provider's names in
 // the EncryptionConfiguration. An object is relevant if it uses one of those names or a key in a
@@ -68,23 +60,14 @@
 //
 // # Rewrite
 //
-// If the spec requests a rewrite, each resource gets a StorageVersionMigration while RewriteSafe is
-// True. Its name is derived from the plan's UID, the resource and the trigger: evidenceFrom if a
-// retirement is requested, and the newest key otherwise. Each trigger therefore results in one
-// migration, even across restarts. A successful migration is not evidence.
+// If the spec requests a rewrite, each resource gets a StorageVersionMigration while RewriteSafe and
+// APIServersAgree are True. Its name is derived from the plan's UID, the resource and the newest
+// key, so each key results in one migration, even across restarts. A successful migration is not
+// evidence.
 //
-// # Digest
+// # Retirement
 //
-// Package approval defines the digest. It exists only while the evidence is valid and every node
-// has planned or applied the retirement. Scans are validated until the digest is published. Because
-// the digest covers them, they are not validated again when a node stops reporting.
-//
-// # Approval and application
-//
-// Only a matching digest approves a retirement. A node that retains no version below beforeVersion
-// has applied it and keeps its planned values, so applying does not change the digest. Commands are
-// withheld while a report conflicts with the plan, a preflight check fails, or a node that has
-// applied the retirement is not ready.
-//
-// After every node has applied the retirement, the status is final until the spec changes.
+// A retirement is identified by its digest. It is accepted or rejected once, as soon as every node
+// reports its registry. An accepted retirement is compared with every later report until it
+// completes or lapses. Neither state is left again, so a manifest never authorizes a second change.
 package assess

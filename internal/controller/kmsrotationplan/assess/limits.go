@@ -42,50 +42,41 @@ func SelectorInvalid(in Input, cause error) Output {
 
 // skipEvaluation returns a status that explains why the plan was not evaluated. It preserves the
 // key history and retirement state needed to detect regressions and invalidated approvals; these
-// fit because they were already stored. The settle timer is reset.
+// fit because they were already stored. The settle timer and the encryption minimum are reset.
 func skipEvaluation(in Input, reason, message string) Output {
-	if isRetired(in.Plan) {
-		return Output{Status: finalStatus(in.Plan.Status, in.Now)}
-	}
 	e := newEvaluation(in)
-	previous := e.prev.DeepCopy()
+	cause := conditionResult{metav1.ConditionUnknown, reason, message}
 	for _, c := range conditionRules {
-		e.results[c.name] = conditionResult{metav1.ConditionUnknown, reason, message}
+		e.results[c.name] = cause
 	}
-	e.results[v1alpha1.ConditionReady] = conditionResult{metav1.ConditionFalse, reason, message}
+	e.setNextStep(newRepairStep(cause, v1alpha1.ActionInvestigate, e.showPlanCommand()), v1alpha1.Degraded)
+	previous := e.prev.DeepCopy()
 	s := v1alpha1.KMSRotationPlanStatus{
-		ObservedGeneration: in.Plan.Generation,
-		Phase:              v1alpha1.Observing,
-		NewestKey:          previous.NewestKey,
-		Conditions:         e.buildConditions(),
+		ObservedGeneration:        in.Plan.Generation,
+		Phase:                     e.phase,
+		Next:                      e.next,
+		Rewrite:                   previous.Rewrite,
+		Retirement:                previous.Retirement,
+		VerifiedConfigurationHash: previous.VerifiedConfigurationHash,
+		RetiredBefore:             previous.RetiredBefore,
+		LapsedDigests:             previous.LapsedDigests,
+		History:                   previous.History,
+		Summary:                   &v1alpha1.PlanSummary{Next: summarizeStep(e.next)},
+		Conditions:                e.buildConditions(),
 	}
 	if len(in.Nodes) > 0 {
-		s.Summary = &v1alpha1.PlanSummary{Nodes: fmt.Sprintf("0/%d", len(in.Nodes))}
-	}
-	if r, spec := previous.Retirement, in.Plan.Spec.Retirement; r != nil && spec != nil && r.BeforeVersion == spec.BeforeVersion {
-		s.Retirement = r
-	}
-	if in.Plan.Spec.Rewrite != nil {
-		s.Rewrite = previous.Rewrite
+		s.Summary.Nodes = fmt.Sprintf("0/%d", len(in.Nodes))
 	}
 	for _, n := range previous.Nodes {
-		m := lastKnownState(n)
-		if s.Retirement == nil {
-			m.Retirement = nil
-		}
-		s.Nodes = append(s.Nodes, m)
+		s.Nodes = append(s.Nodes, lastKnownState(n))
 	}
 	return e.renewStatus(s)
 }
 
-// lastKnownState returns the fields to retain for an unobserved node: its key, registry and
-// retirement data, but not its health.
+// lastKnownState returns the fields to retain for an unobserved node: its key and registry
+// data, but not its health.
 func lastKnownState(n v1alpha1.NodeStatus) v1alpha1.NodeStatus {
-	m := v1alpha1.NodeStatus{Name: n.Name, RotationState: string(report.RotationUnknown),
+	return v1alpha1.NodeStatus{Name: n.Name, RotationState: string(report.RotationUnknown),
 		KeyIDHash: n.KeyIDHash, TransitVersion: n.TransitVersion, Generation: n.Generation, StateHash: n.StateHash,
-		ProviderVersion: n.ProviderVersion, LastSeen: n.LastSeen.DeepCopy(), Retirement: n.Retirement.DeepCopy()}
-	if m.Retirement != nil {
-		m.Retirement.Problem, m.Retirement.Command = "", ""
-	}
-	return m
+		ProviderVersion: n.ProviderVersion, LastSeen: n.LastSeen.DeepCopy(), OldestVersion: n.OldestVersion}
 }

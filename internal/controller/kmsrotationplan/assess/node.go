@@ -24,8 +24,10 @@ type node struct {
 	report *report.NodeReport
 	// apiServer is nil if the API server's metrics are unavailable.
 	apiServer *v1alpha1.APIServerReport
-	// retirementResponse is the provider's response for the requested beforeVersion, if any.
-	retirementResponse *v1alpha1.NodeRetirement
+	// retirementPlans contains the provider's plans for the versions that it can retire.
+	retirementPlans []v1alpha1.NodeRetirement
+	// otherProvider is the provider name in a report that does not match spec.providerName.
+	otherProvider string
 	// isLocal is true if the node belongs to the cluster that stores the plan.
 	isLocal bool
 	// prev is the node's previous status, or nil if the node is new to the plan.
@@ -71,25 +73,23 @@ func (e *evaluation) observeNode(name string, r *v1alpha1.KMSNodeReport, prev *v
 	s := &n.status
 	if prev != nil {
 		*s = lastKnownState(*prev)
-		s.Retirement = nil
 	}
 	s.Name, s.RotationState = name, string(report.RotationUnknown)
 	if n.invalidReason != "" {
 		s.Reasons = []string{n.invalidReason}
-		if n.invalidReason == NodeReportTooOld {
+		switch n.invalidReason {
+		case NodeReportTooOld:
 			s.LastSeen = r.Status.ObservedAt.DeepCopy()
+		case NodeReportOtherProvider:
+			n.otherProvider = r.Spec.ProviderName
+			if r.Status.Report != nil {
+				n.otherProvider = r.Status.Report.Provider.Name
+			}
 		}
 		return n
 	}
 	n.report, s.LastSeen = r.Status.Report, r.Status.ObservedAt.DeepCopy()
-	n.apiServer = r.Status.APIServer
-	if spec := e.plan.Spec.Retirement; spec != nil {
-		for i, a := range r.Status.RetirementPlans {
-			if a.BeforeVersion == spec.BeforeVersion {
-				n.retirementResponse = &r.Status.RetirementPlans[i]
-			}
-		}
-	}
+	n.apiServer, n.retirementPlans = r.Status.APIServer, r.Status.RetirementPlans
 	n.populateStatus()
 	if meta.IsStatusConditionFalse(r.Status.Conditions, v1alpha1.ConditionProviderReachable) {
 		// The report stays valid until it expires, but the provider's health is unknown.
@@ -122,12 +122,18 @@ func (n *node) populateStatus() {
 		s.KeyIDHash, s.TransitVersion = k.KeyIDHash, clampInt32(k.TransitVersion)
 		s.Generation = int64(min(r.Registry.Generation, math.MaxInt64))
 		s.StateHash, s.Checkpoint = r.Registry.StateHash, string(r.Registry.Checkpoint)
+		s.OldestVersion = s.TransitVersion
+		for _, snapshot := range r.Snapshots {
+			if isRetained(snapshot) {
+				s.OldestVersion = min(s.OldestVersion, clampInt32(snapshot.TransitVersion))
+			}
+		}
 	}
 }
 
 // activeKey returns the node's encryption key, or false if no valid report contains one.
 func (n *node) activeKey() (report.Key, bool) {
-	if !n.hasValidReport() || n.report.ActiveKey == nil || n.report.Registry == nil {
+	if !n.hasRegistry() {
 		return report.Key{}, false
 	}
 	return *n.report.ActiveKey, true
@@ -139,13 +145,40 @@ func (n *node) isConvergedOn(k report.Key) bool {
 	return ok && active == k && n.status.Ready && n.status.Pending == nil && n.status.RotationState == string(report.RotationActive)
 }
 
-// minEncryptionVersion returns the min_encryption_version that the node last observed, or false if
-// it is unknown.
-func (n *node) minEncryptionVersion() (int, bool) {
-	if !n.hasValidReport() || n.report.Observations.Metadata.Seen == nil {
-		return 0, false
+// hasRegistry reports whether the node has a valid report with an initialized registry.
+func (n *node) hasRegistry() bool {
+	return n.hasValidReport() && n.report.ActiveKey != nil && n.report.Registry != nil
+}
+
+// hasRetired reports whether the node retained no version below before when it was last seen.
+func (n *node) hasRetired(before int32) bool { return n.status.OldestVersion >= before }
+
+// hasRemovedFrom reports whether the node has removed the given version or a later one.
+func (n *node) hasRemovedFrom(version int32) bool {
+	return n.hasValidReport() && slices.ContainsFunc(n.report.Snapshots, func(s report.Snapshot) bool {
+		return s.State == report.SnapshotRemoved && s.TransitVersion >= int(version)
+	})
+}
+
+// isRetained reports whether a node decrypts with the version. An unknown state counts as retained.
+func isRetained(s report.Snapshot) bool {
+	return s.State != report.SnapshotRemoved && s.State != report.SnapshotRejected
+}
+
+// fingerprint returns the provider's configuration fingerprint, or "" if it is unknown.
+func (n *node) fingerprint() string {
+	if !n.hasValidReport() {
+		return ""
 	}
-	return n.report.Observations.Metadata.Seen.MinEncryptionVersion, true
+	return n.report.Provider.Fingerprint
+}
+
+// keyMetadata returns the metadata that the node last read from OpenBao, or the zero value.
+func (n *node) keyMetadata() report.KeyMetadata {
+	if !n.hasValidReport() || n.report.Observations.Metadata.Seen == nil {
+		return report.KeyMetadata{}
+	}
+	return *n.report.Observations.Metadata.Seen
 }
 
 // clampInt32 limits n to the non-negative int32 range.

@@ -1,473 +1,367 @@
 package assess
 
 import (
-	"cmp"
 	"fmt"
-	"maps"
 	"slices"
-	"strings"
-
-	"k8s.io/apimachinery/pkg/api/equality"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/baokms/baokms/api/report"
+	"github.com/baokms/baokms/api/retirement"
 	"github.com/baokms/baokms/api/v1alpha1"
-	"github.com/baokms/baokms/internal/controller/kmsrotationplan/approval"
 )
 
-// retirement is the evaluated state of spec.retirement.
-type retirement struct {
-	spec   *v1alpha1.Retirement
-	byNode map[string]nodeRetirement
-	// evidenceFrom is the earliest accepted start of a rewrite. It is nil while data can still be
-	// written with a version being retired.
-	evidenceFrom *metav1.Time
-	// evidenceRevision is the etcd revision above which a scan postdates evidenceFrom.
-	evidenceRevision int64
-	// plannedAt is the time since which no node's retirement plan has changed.
-	plannedAt *metav1.Time
-	digest    string // empty while there is nothing to approve
-	approved  bool   // the digest is approved
-	// evidenceReason and evidenceProblem explain insufficient evidence.
-	evidenceReason, evidenceProblem string
-	// acceptedDigest is the spec's approvedDigest if it is or was valid. changed lists the nodes
-	// that invalidated it.
-	acceptedDigest string
-	changed        []string
+// This file evaluates spec.retirement and contains the rules for the Retired condition.
+
+// maxLapsedDigests limits status.lapsedDigests.
+const maxLapsedDigests = 16
+
+var (
+	// acceptanceRules reject a retirement that the manager sees for the first time.
+	acceptanceRules = firstMatch(falseIf(wrongCluster), falseIf(keyRotated), falseIf(planChanged),
+		falseIf(minimumNotSettled), falseIf(invalidScans))
+	// lapseRules end an approval. The digest covers the scans, so they are not validated again.
+	lapseRules = firstMatch(falseIf(keyRotated), falseIf(planChanged), falseIf(oldVersionsWritable))
+)
+
+// CheckRetirement returns the reason and message with which the manager would reject or block
+// candidate if it replaced spec.retirement of in.Plan now. Both are empty if it is acceptable.
+// in.Migrator is not used.
+func CheckRetirement(in Input, candidate *retirement.Retirement) (reason, message string) {
+	in.Plan = in.Plan.DeepCopy()
+	in.Plan.Spec.Retirement = candidate
+	e := newEvaluation(in)
+	e.observe(in)
+	result := firstMatch(falseIf(invalidRetirement), falseIf(lapsedEarlier), falseIf(registriesUnknown),
+		falseIf(conflictRules...), acceptanceRules)(e)
+	return result.reason, result.message
 }
 
-// nodeRetirement is the retirement state of one node.
-type nodeRetirement struct {
-	plan    *approval.Node // the planned or applied change; nil if unknown
-	applied bool           // no version below beforeVersion is retained
-	problem string         // why the provider returned no plan
-}
-
-// hasRemovedVersions reports whether the node applied a retirement that was not a no-op.
-func (p nodeRetirement) hasRemovedVersions() bool {
-	return p.applied && p.plan != nil && len(p.plan.RemovedVersions) > 0
-}
-
-// evaluateRetirement returns the state of the requested retirement, or nil if none is requested.
-func (e *evaluation) evaluateRetirement() *retirement {
+// evaluateRetirement returns the state of spec.retirement, or nil if there is none.
+func (e *evaluation) evaluateRetirement() *v1alpha1.RetirementStatus {
 	spec := e.plan.Spec.Retirement
 	if spec == nil {
 		return nil
 	}
-	prevStatus := e.prev.Retirement
-	if prevStatus == nil || prevStatus.BeforeVersion != spec.BeforeVersion {
-		prevStatus = &v1alpha1.RetirementStatus{}
+	state, cause := e.decideApproval()
+	if state == v1alpha1.ApprovalApproved && e.isAppliedOnAllNodes() {
+		state = v1alpha1.ApprovalCompleted
 	}
-	r := &retirement{spec: spec, byNode: map[string]nodeRetirement{}, evidenceFrom: e.computeEvidenceFrom(prevStatus.EvidenceFrom)}
-	r.evidenceRevision = e.computeEvidenceRevision(prevStatus, r.evidenceFrom != nil)
-	r.evidenceReason, r.evidenceProblem = e.validateEvidence(r)
-
-	nodePlans, changed := []approval.Node{}, []string{}
-	for _, n := range e.nodes {
-		previous := n.previousPlan(prevStatus.BeforeVersion)
-		p := n.retirementState(previous, spec.BeforeVersion)
-		if r.byNode[n.name] = p; p.plan != nil {
-			nodePlans = append(nodePlans, *p.plan)
-		}
-		if n.prev == nil || !equality.Semantic.DeepEqual(previous, p.plan) {
-			changed = append(changed, n.name)
-		}
-	}
-	for _, n := range e.prev.Nodes {
-		if _, ok := r.byNode[n.Name]; !ok {
-			changed = append(changed, n.Name)
-		}
-	}
-	if len(e.nodes) > 0 && len(nodePlans) == len(e.nodes) {
-		r.plannedAt = prevStatus.PlannedAt.DeepCopy()
-		if len(changed) > 0 || r.plannedAt == nil {
-			at := floorSecond(e.now)
-			r.plannedAt = &at
-		}
-		if r.evidenceProblem == "" {
-			content := approval.Retirement{ProviderName: e.plan.Spec.ProviderName, BeforeVersion: spec.BeforeVersion,
-				PlannedAt: *r.plannedAt, Nodes: nodePlans, Evidence: *spec.Evidence}
-			if r.digest = content.Digest(); r.digest == prevStatus.ApprovedDigest && r.digest != prevStatus.Digest {
-				// Reverting an edit must not restore an invalidated approval.
-				content.PlannedAt = floorSecond(e.now)
-				r.plannedAt, r.digest = &content.PlannedAt, content.Digest()
-			}
-		}
-	}
-	// The digest covers the scans, so those of a published digest have already been validated.
-	if r.evidenceProblem == "" && (r.digest == "" || r.digest != prevStatus.Digest) {
-		if r.evidenceReason, r.evidenceProblem = e.validateScans(r); r.evidenceProblem != "" {
-			r.digest = ""
-		}
-	}
-	if a := spec.ApprovedDigest; a != "" {
-		r.approved = a == r.digest
-		// Record an approval of the last published digest even if a node has changed since.
-		if r.approved || a == prevStatus.Digest || a == prevStatus.ApprovedDigest {
-			r.acceptedDigest = a
-		}
-	}
-	if r.acceptedDigest != "" && !r.approved {
-		r.changed = slices.Compact(slices.Sorted(slices.Values(append(changed, prevStatus.ChangedNodes...))))
-	}
-	return r
+	return &v1alpha1.RetirementStatus{BeforeVersion: spec.BeforeVersion, Digest: spec.Digest, State: state,
+		Reason: cause.reason, Message: truncateMessage(cause.message),
+		NodesApplied: int32(len(e.nodeNames(func(n *node) bool { return n.hasRetired(spec.BeforeVersion) })))}
 }
 
-// computeEvidenceFrom sets evidenceFrom when the settle timer expires. Node outages do not clear
-// it, because OpenBao rejects the old versions. It is cleared if a node observes a lower
-// min_encryption_version or uses a different Transit key, or if an API server uses an old version.
-// Metadata observed before evidenceFrom is ignored.
-func (e *evaluation) computeEvidenceFrom(previous *metav1.Time) *metav1.Time {
-	before := e.plan.Spec.Retirement.BeforeVersion
-	switch {
-	case previous == nil && e.isSettled():
-		return e.safeAfter
-	case previous == nil || e.keyMismatch != "" || slices.ContainsFunc(e.nodes, func(n *node) bool {
-		minVersion, ok := n.minEncryptionVersion()
-		// Report timestamps sort chronologically as strings.
-		return ok && minVersion < int(before) && n.report.Observations.Metadata.Seen.At >= report.NewTime(previous.Time) ||
-			n.apiServerEncryptsBelow(before)
-	}):
-		return nil
+// decideApproval advances the state of spec.retirement. Completed and Lapsed are final.
+func (e *evaluation) decideApproval() (v1alpha1.ApprovalState, conditionResult) {
+	if cause := falseIf(invalidRetirement)(e); cause.matched() {
+		return v1alpha1.ApprovalInvalid, cause
 	}
-	return previous.DeepCopy()
+	previous := e.prev.Retirement
+	if previous == nil || previous.Digest != e.plan.Spec.Retirement.Digest {
+		return e.decideNewApproval()
+	}
+	switch previous.State {
+	case v1alpha1.ApprovalCompleted, v1alpha1.ApprovalLapsed:
+		return previous.State, conditionResult{reason: previous.Reason, message: previous.Message}
+	case v1alpha1.ApprovalApproved:
+		if cause := lapseRules(e); cause.matched() {
+			return v1alpha1.ApprovalLapsed, cause
+		}
+		return v1alpha1.ApprovalApproved, conditionResult{}
+	}
+	return e.decideNewApproval()
 }
 
-// validateEvidence checks the presence and timing of the evidence. validateScans checks the scans.
-func (e *evaluation) validateEvidence(r *retirement) (reason, message string) {
-	evidence, from := r.spec.Evidence, r.evidenceFrom
-	if evidence != nil {
-		e.scheduleRequeue(evidence.RewriteStartedAt.Time)
+func (e *evaluation) decideNewApproval() (v1alpha1.ApprovalState, conditionResult) {
+	// A restore is visible only until etcd catches up, so this check cannot wait for reports.
+	if cause := firstMatch(falseIf(wrongCluster), falseIf(lapsedEarlier), falseIf(etcdRestored))(e); cause.matched() {
+		return v1alpha1.ApprovalLapsed, cause
+	}
+	if cause := falseIf(registriesUnknown)(e); cause.matched() {
+		return v1alpha1.ApprovalPending, cause
+	}
+	cause := acceptanceRules(e)
+	if !cause.matched() {
+		return v1alpha1.ApprovalApproved, cause
+	}
+	if earlier := trueIf(alreadyRetired)(e); earlier.matched() {
+		return v1alpha1.ApprovalCompleted, earlier
+	}
+	return v1alpha1.ApprovalLapsed, cause
+}
+
+// isRetirementIn reports whether the spec has a retirement in one of the given states.
+func (e *evaluation) isRetirementIn(states ...v1alpha1.ApprovalState) bool {
+	return e.retirement != nil && slices.Contains(states, e.retirement.State)
+}
+
+// isAppliedOnAllNodes reports whether current reports show that every node has applied
+// spec.retirement.
+func (e *evaluation) isAppliedOnAllNodes() bool {
+	return !e.matches(registriesUnknown) && len(e.nodesRetainingBelow(e.plan.Spec.Retirement.BeforeVersion)) == 0
+}
+
+// nodesRetainingBelow returns the nodes that retained a version below before when last seen.
+func (e *evaluation) nodesRetainingBelow(before int32) []string {
+	return e.nodeNames(func(n *node) bool { return n.status.OldestVersion > 0 && !n.hasRetired(before) })
+}
+
+// oldestVersionRange returns the lowest and the highest of the nodes' oldest retained versions. A
+// node that has never reported counts as 0.
+func (e *evaluation) oldestVersionRange() (lowest, highest int32) {
+	for i, n := range e.nodes {
+		if i == 0 || n.status.OldestVersion < lowest {
+			lowest = n.status.OldestVersion
+		}
+		highest = max(highest, n.status.OldestVersion)
+	}
+	return lowest, highest
+}
+
+// retiredBefore returns the value of status.retiredBefore. The first complete observation
+// initializes it, because a plan cannot judge the retirements that preceded it.
+func (e *evaluation) retiredBefore() int32 {
+	before := e.prev.RetiredBefore
+	if before == 0 && !e.matches(registriesUnknown) {
+		_, before = e.oldestVersionRange()
+	}
+	if e.isRetirementIn(v1alpha1.ApprovalCompleted) {
+		before = max(before, e.retirement.BeforeVersion)
+	}
+	return before
+}
+
+// lapsedDigests returns the value of status.lapsedDigests. An unfinished approval also lapses when
+// it is edited or leaves the spec, because the manager stops comparing it with the nodes.
+func (e *evaluation) lapsedDigests() []string {
+	digests := slices.Clone(e.prev.LapsedDigests)
+	add := func(digest string) {
+		if !slices.Contains(digests, digest) {
+			digests = slices.Insert(digests, 0, digest)
+		}
+	}
+	if previous := e.prev.Retirement; previous != nil && previous.State == v1alpha1.ApprovalApproved {
+		if !e.isRetirementIn(v1alpha1.ApprovalApproved, v1alpha1.ApprovalCompleted) || e.retirement.Digest != previous.Digest {
+			add(previous.Digest)
+		}
+	}
+	if e.isRetirementIn(v1alpha1.ApprovalLapsed) {
+		add(e.retirement.Digest)
+	}
+	return digests[:min(len(digests), maxLapsedDigests)]
+}
+
+// buildNodeRetirement returns the node's part of an unfinished retirement. Without one, it previews
+// the removal of all inactive versions.
+func (e *evaluation) buildNodeRetirement(n *node) *v1alpha1.NodeRetirementStatus {
+	if !e.isRetirementIn(v1alpha1.ApprovalApproved, v1alpha1.ApprovalLapsed) {
+		preview, ok := n.plannedChange(n.status.TransitVersion)
+		if !ok || len(preview.RemovedVersions) == 0 {
+			return nil
+		}
+		return newNodeRetirementStatus(n.status.TransitVersion, preview)
+	}
+	spec := e.plan.Spec.Retirement
+	s := &v1alpha1.NodeRetirementStatus{BeforeVersion: spec.BeforeVersion}
+	if approved := spec.FindNode(n.name); approved != nil {
+		s = newNodeRetirementStatus(spec.BeforeVersion, *approved)
 	}
 	switch {
-	case from == nil:
-		return ReasonNotApproved, "The retirement cannot be approved until data can be rewritten; see RewriteSafe."
-	case evidence == nil:
-		return ReasonEvidenceMissing,
-			fmt.Sprintf("Evidence is missing. Rewrite every encrypted object, starting no earlier than %s. Then set "+
-				"rewriteStartedAt, rewrite and backups in spec.retirement.evidence, and add the output of "+
-				"`bao-kms-manager evidence URL --output evidence` to scans for every etcd cluster that the "+
-				"API servers use.", formatTime(from.Time))
-	case evidence.RewriteStartedAt.Before(from):
-		return ReasonEvidenceTooOld,
-			fmt.Sprintf("The rewrite in spec.retirement.evidence started at %s, but data could be written with an "+
-				"older key until %s. Rewrite every encrypted object again and update rewriteStartedAt.",
-				formatTime(evidence.RewriteStartedAt.Time), formatTime(from.Time))
-	case evidence.RewriteStartedAt.After(e.now):
-		return ReasonEvidenceMissing,
-			"spec.retirement.evidence.rewriteStartedAt is in the future. Set it to the time at which the rewrite started."
+	case n.hasRetired(spec.BeforeVersion):
+		s.State = v1alpha1.RetirementApplied
+	case n.differsFrom(spec):
+		s.State = v1alpha1.RetirementChanged
+	default:
+		s.State = v1alpha1.RetirementPlanned
+	}
+	return s
+}
+
+func newNodeRetirementStatus(before int32, change retirement.Node) *v1alpha1.NodeRetirementStatus {
+	return &v1alpha1.NodeRetirementStatus{BeforeVersion: before, RemovedVersions: slices.Clone(change.RemovedVersions),
+		ActiveKeyIDHash: change.ActiveKeyIDHash, StateHash: change.StateHash, NextStateHash: change.NextStateHash}
+}
+
+// plannedChange returns the change that retiring the versions below before would make now, or false
+// if the node's report does not determine it.
+func (n *node) plannedChange(before int32) (retirement.Node, bool) {
+	var plan *report.RetirementPlan
+	for _, reported := range n.retirementPlans {
+		if reported.BeforeVersion == before {
+			plan = reported.Plan
+		}
+	}
+	return retirement.NewNode(n.name, n.report, plan, before)
+}
+
+// differsFrom reports whether the node is known to differ from its entry in spec. The registry of a
+// node that has applied the retirement is free to change.
+func (n *node) differsFrom(spec *retirement.Retirement) bool {
+	approved := spec.FindNode(n.name)
+	if approved == nil {
+		// Rolling out state.retiredBefore can replace providers in memory mode with new ones.
+		isRollout := !slices.ContainsFunc(spec.Nodes, func(entry retirement.Node) bool { return !entry.InMemory })
+		return !isRollout || n.hasRegistry() && !n.hasRetired(spec.BeforeVersion)
+	}
+	switch {
+	case !n.hasRegistry():
+		return false
+	case n.report.Provider.Fingerprint != approved.Fingerprint:
+		return true
+	case n.hasRetired(spec.BeforeVersion):
+		return false
+	case n.status.KeyIDHash != approved.ActiveKeyIDHash, !approved.InMemory && n.status.StateHash != approved.StateHash:
+		return true
+	}
+	current, ok := n.plannedChange(spec.BeforeVersion)
+	return ok && (current.NextStateHash != approved.NextStateHash || !slices.Equal(current.RemovedVersions, approved.RemovedVersions))
+}
+
+// Rules that decide the state of spec.retirement.
+
+func invalidRetirement(e *evaluation) (reason, message string) {
+	if err := e.plan.Spec.Retirement.Validate(e.plan.Spec.ProviderName); err != nil {
+		return ReasonRetirementInvalid, sentenceWithDetail("The retirement is invalid", sanitizeText(err.Error()))
 	}
 	return "", ""
 }
 
-// previousPlan returns the node's retirement plan from the previous status. before is 0 if that
-// status describes a different retirement.
-func (n *node) previousPlan(before int32) *approval.Node {
-	if before == 0 || n.prev == nil || n.prev.Retirement == nil || n.prev.Retirement.StateHash == "" {
-		return nil
-	}
-	p := n.prev.Retirement
-	return &approval.Node{Name: n.name, ActiveKeyIDHash: p.ActiveKeyIDHash, RemovedVersions: slices.Clone(p.RemovedVersions),
-		StateHash: p.StateHash, NextStateHash: p.NextStateHash}
-}
-
-// retirementState combines the node's current report with its previous plan. A node with nothing
-// left to remove keeps its planned values.
-func (n *node) retirementState(previous *approval.Node, before int32) nodeRetirement {
-	if _, ok := n.activeKey(); !ok {
-		return nodeRetirement{plan: previous, applied: previous != nil && n.prev.Retirement.State == v1alpha1.RetirementApplied}
-	}
-	done := !slices.ContainsFunc(n.report.Snapshots, func(s report.Snapshot) bool {
-		return s.TransitVersion < int(before) && s.State != report.SnapshotRemoved && s.State != report.SnapshotRejected
-	})
-	if done && previous != nil {
-		return nodeRetirement{plan: previous, applied: true}
-	}
-	planned, problem := n.reportedPlan(before)
-	switch state := n.report.Registry.StateHash; {
-	case planned != nil && planned.StateHash != state:
-		planned = nil // the plan predates a registry change; wait for the next report
-	case planned == nil && previous != nil && previous.StateHash == state:
-		planned = previous // an unchanged registry always yields the same plan
-	}
-	return nodeRetirement{plan: planned, applied: done && planned != nil, problem: problem}
-}
-
-// reportedPlan returns the provider's retirement plan or a description of its error. Both are empty
-// until the reporter requests a plan.
-func (n *node) reportedPlan(before int32) (*approval.Node, string) {
-	switch a := n.retirementResponse; {
-	case a == nil:
-		return nil, ""
-	case a.Problem != nil:
-		return nil, sanitizeText(fmt.Sprintf("%s: %s; %s", a.Problem.Reason, a.Problem.Message, a.Problem.NextStep))
-	// Reports are untrusted, and these values end up in a command that is run as root.
-	case a.Plan == nil || a.Plan.Validate() != nil || a.Plan.BeforeVersion != int(before):
-		return nil, "the retirement plan in the KMSNodeReport is invalid; check which client writes it and the " +
-			"versions of the provider and node reporter"
-	}
-	p := n.retirementResponse.Plan
-	v := &approval.Node{Name: n.name, ActiveKeyIDHash: p.ActiveKeyIDHash, StateHash: p.StateHash, NextStateHash: p.NextStateHash}
-	for _, version := range p.RemovedVersions {
-		v.RemovedVersions = append(v.RemovedVersions, clampInt32(version))
-	}
-	return v, ""
-}
-
-// buildStatus returns the value of status.retirement.
-func (r *retirement) buildStatus() *v1alpha1.RetirementStatus {
-	s := &v1alpha1.RetirementStatus{BeforeVersion: r.spec.BeforeVersion, EvidenceFrom: r.evidenceFrom,
-		EvidenceRevision: r.evidenceRevision, PlannedAt: r.plannedAt,
-		Digest: r.digest, ApprovedDigest: r.acceptedDigest, ChangedNodes: r.changed}
-	for _, p := range r.byNode {
-		if p.plan != nil {
-			s.NodesPlanned++
-		}
-		if p.applied {
-			s.NodesApplied++
-		}
-	}
-	return s
-}
-
-// nodeStatus returns one node's retirement status, omitting the command if blocked is true.
-func (r *retirement) nodeStatus(name string, blocked bool) *v1alpha1.NodeRetirementStatus {
-	p := r.byNode[name]
-	s := &v1alpha1.NodeRetirementStatus{Problem: p.problem}
-	_, changed := slices.BinarySearch(r.changed, name)
-	switch {
-	case p.applied:
-		s.State = v1alpha1.RetirementApplied
-	case changed:
-		s.State = v1alpha1.RetirementChanged
-	case p.plan != nil:
-		s.State = v1alpha1.RetirementPlanned
-	}
-	if v := p.plan; v != nil {
-		s.RemovedVersions, s.ActiveKeyIDHash = v.RemovedVersions, v.ActiveKeyIDHash
-		s.StateHash, s.NextStateHash = v.StateHash, v.NextStateHash
-		if r.approved && !p.applied && !blocked {
-			s.Command = fmt.Sprintf("bao-kms-provider retire-versions --before-version %d --apply --restart "+
-				"--expected-state-hash %s --expected-next-state-hash %s",
-				r.spec.BeforeVersion, v.StateHash, v.NextStateHash)
-		}
-	}
-	return s
-}
-
-// applyBlocker explains why the commands of an approved retirement are withheld, or returns "".
-func (e *evaluation) applyBlocker() string {
-	if falseIf(conflictRules...)(e).reason != "" {
-		return "Do not apply the retirement yet. Resolve the Degraded condition first."
-	}
-	if _, failed := checksFailed(e); failed != "" {
-		return "Do not apply the retirement yet. " + failed
-	}
-	// Do not proceed to the next node until the previous one is ready.
-	var notReady []string
-	for _, n := range e.nodes {
-		if e.retirement.byNode[n.name].hasRemovedVersions() && !n.status.Ready {
-			notReady = append(notReady, fmt.Sprintf("%s (%s)", n.name, sanitizeText(strings.Join(n.status.Reasons, ", "))))
-		}
-	}
-	return sentenceAbout(notReady, "has", "have",
-		fmt.Sprintf("applied the retirement and %s not ready. Run `bao-kms-provider doctor` and restore "+
-			"readiness before you continue on %s.",
-			pluralize(len(notReady), "is", "are"), formatList(e.remainingNodes())))
-}
-
-// appliedNodes returns the names of the nodes that have applied the retirement.
-func (e *evaluation) appliedNodes() []string {
-	return e.nodeNames(func(n *node) bool { return e.retirement.byNode[n.name].applied })
-}
-
-// remainingNodes returns the names of the nodes that have not applied the retirement.
-func (e *evaluation) remainingNodes() []string {
-	return e.nodeNames(func(n *node) bool { return !e.retirement.byNode[n.name].applied })
-}
-
-func retirementNotRequested(e *evaluation) (reason, message string) {
-	if e.retirement != nil {
+func lapsedEarlier(e *evaluation) (reason, message string) {
+	if !slices.Contains(e.prev.LapsedDigests, e.plan.Spec.Retirement.Digest) {
 		return "", ""
 	}
-	return ReasonNotRequested, "The plan does not request a retirement."
+	return ReasonApprovalLapsed, "This retirement was rejected, edited or withdrawn earlier."
 }
 
-// Rules for the RetirementPlanned condition.
+// registriesUnknown matches unless every node currently reports its registry.
+func registriesUnknown(e *evaluation) (reason, message string) {
+	if len(e.nodes) == 0 {
+		return noNodes(e)
+	}
+	return ReasonNodesNotReporting, sentenceEndingIn("The current key versions are unknown on",
+		e.nodeNames(func(n *node) bool { return !n.hasRegistry() }), "")
+}
 
-func planRefused(e *evaluation) (reason, message string) {
+// wrongCluster matches if nodes report, but none has the fingerprint that all entries share.
+func wrongCluster(e *evaluation) (reason, message string) {
+	byFingerprint := e.groupNodes((*node).fingerprint)
+	if len(byFingerprint) == 0 || byFingerprint[e.plan.Spec.Retirement.Nodes[0].Fingerprint] != nil {
+		return "", ""
+	}
+	return ReasonWrongCluster, "The retirement was generated for another cluster: no node has its configuration fingerprint."
+}
+
+// keyRotated matches if a node observed a new version before it applied the retirement.
+func keyRotated(e *evaluation) (reason, message string) {
+	spec := e.plan.Spec.Retirement
 	var names []string
+	latest := 0
 	for _, n := range e.nodes {
-		if problem := e.retirement.byNode[n.name].problem; problem != "" {
-			names = append(names, fmt.Sprintf("%s (%s)", n.name, problem))
+		if !n.hasRegistry() || n.hasRetired(spec.BeforeVersion) {
+			continue
+		}
+		if version := n.newestVersionAfter(spec.Nodes[0].ActiveKeyIDHash); version > 0 {
+			names, latest = append(names, n.name), max(latest, version)
 		}
 	}
-	return ReasonPlanRefused,
-		sentenceEndingIn(fmt.Sprintf("The provider refused to plan the retirement of versions below %d on",
-			e.retirement.spec.BeforeVersion), names, "")
+	return ReasonKeyRotated,
+		sentenceEndingIn(fmt.Sprintf("The key was rotated to version %d before the retirement was applied on", latest), names, "")
 }
 
-func plansDiffer(e *evaluation) (reason, message string) {
-	groups := e.nodesByRemovedVersions()
-	if len(groups) < 2 {
-		return "", ""
+// newestVersionAfter returns the node's newest version if it follows the given key, or 0.
+func (n *node) newestVersionAfter(keyIDHash string) int {
+	snapshots := n.report.Snapshots
+	i := slices.IndexFunc(snapshots, func(s report.Snapshot) bool { return s.KeyIDHash == keyIDHash })
+	if i < 0 {
+		return 0
 	}
-	var plans []string
-	for _, description := range slices.Sorted(maps.Keys(groups)) {
-		plans = append(plans, fmt.Sprintf("%s: %s.", formatList(groups[description]), description))
-	}
-	return ReasonPlansDiffer, joinSentences("The nodes would not remove the same versions.", joinLimited(plans),
-		"Compare the output of `bao-kms-provider rotation-plan` on each node before approving.")
-}
-
-func awaitingPlans(e *evaluation) (reason, message string) {
-	pending := e.nodeNames(func(n *node) bool { return e.retirement.byNode[n.name].plan == nil })
-	return ReasonAwaitingPlans, sentenceAbout(pending, "has", "have", fmt.Sprintf(
-		"not reported a plan for retiring versions below %d yet. The node reporter requests it "+
-			"automatically; if this persists, check its log.",
-		e.retirement.spec.BeforeVersion))
-}
-
-func nothingToRemove(e *evaluation) (reason, message string) {
-	if len(e.nodesByRemovedVersions()[formatVersions(nil)]) < len(e.nodes) {
-		return "", ""
-	}
-	return ReasonNothingToRemove, joinSentences(fmt.Sprintf("%s: no versions below %d remain to be removed.",
-		e.formatAllNodes(), e.retirement.spec.BeforeVersion), minVersionCaveat)
-}
-
-func sameVersions(e *evaluation) (reason, message string) {
-	description := slices.Collect(maps.Keys(e.nodesByRemovedVersions()))[0]
-	return ReasonSameVersions, fmt.Sprintf("%s: retiring below version %d removes %s.",
-		e.formatAllNodes(), e.retirement.spec.BeforeVersion, description)
-}
-
-// nodesByRemovedVersions groups the nodes that have a plan by the versions that it removes.
-func (e *evaluation) nodesByRemovedVersions() map[string][]string {
-	return e.groupNodes(func(n *node) string {
-		if v := e.retirement.byNode[n.name].plan; v != nil {
-			return formatVersions(v.RemovedVersions)
+	newest := 0
+	for _, s := range snapshots[i+1:] {
+		if isRetained(s) {
+			newest = s.TransitVersion
 		}
-		return ""
-	})
-}
-
-// Rules for the RetirementApproved condition.
-
-func digestApproved(e *evaluation) (reason, message string) {
-	if !e.retirement.approved {
-		return "", ""
 	}
-	return ReasonApproved, joinSentences(fmt.Sprintf("%s is approved for %s.", e.retirement.digest, e.formatNodeList()), e.nextApplyStep())
+	return newest
 }
 
-// planChanged matches if an approval was invalidated, and lists the nodes responsible.
+// planChanged matches if a node changed, joined or left after the retirement was generated.
 func planChanged(e *evaluation) (reason, message string) {
-	r := e.retirement
-	if r == nil || r.acceptedDigest == "" || r.approved {
-		return "", ""
-	}
-	var changed, left []string
-	for _, name := range r.changed {
-		if _, ok := r.byNode[name]; ok {
-			changed = append(changed, name)
+	spec := e.plan.Spec.Retirement
+	var changed, joined, left []string
+	for _, name := range e.nodeNames(func(n *node) bool { return n.differsFrom(spec) }) {
+		if spec.FindNode(name) == nil {
+			joined = append(joined, name)
 		} else {
-			left = append(left, name)
+			changed = append(changed, name)
 		}
 	}
-	_, next := e.nextApprovalStep()
-	return ReasonPlanChanged, joinSentences("The approval is permanently invalid because the plan changed.",
-		sentenceAbout(changed, "differs", "differ", "from the approved plan."),
-		sentenceAbout(left, "has", "have", "left the plan since the approval."), "Do not apply the retirement.", next)
+	for _, approved := range spec.Nodes {
+		if !approved.InMemory && !slices.ContainsFunc(e.nodes, func(n *node) bool { return n.name == approved.Name }) {
+			left = append(left, approved.Name)
+		}
+	}
+	return ReasonPlanChanged, joinSentences(sentenceAbout(changed, "differs", "differ", "from the reviewed state."),
+		sentenceAbout(joined, "is", "are", "missing from the retirement."), sentenceAbout(left, "has", "have", "left the plan."))
 }
 
-// digestUnknown matches an approvedDigest that this plan never published.
-func digestUnknown(e *evaluation) (reason, message string) {
-	if e.retirement.spec.ApprovedDigest == "" {
+// alreadyRetired matches a retirement that authorizes no change, such as a completed one in a
+// re-created plan.
+func alreadyRetired(e *evaluation) (reason, message string) {
+	if !e.isAppliedOnAllNodes() || e.plan.Spec.Retirement.BeforeVersion > e.retiredBefore() {
 		return "", ""
 	}
-	_, next := e.nextApprovalStep()
-	return ReasonDigestUnknown, "spec.retirement.approvedDigest was never the digest of this plan. It is mistyped or was " +
-		"approved before the plan was re-created. " + next
+	return ReasonAlreadyRetired, "The versions were retired before this manifest was applied, so the manager did not verify its " +
+		"scans. If etcd was restored, check the data with `kubectl baokms evidence`."
 }
 
-// nextApprovalStep describes the next step toward an approval.
-func (e *evaluation) nextApprovalStep() (reason, message string) {
-	if e.retirement.evidenceProblem != "" {
-		return e.retirement.evidenceReason, e.retirement.evidenceProblem
-	}
-	planned := e.results[v1alpha1.ConditionRetirementPlanned].status != metav1.ConditionFalse
-	switch {
-	case e.retirement.digest == "":
-		return ReasonNotApproved, "There is nothing to review yet: see RetirementPlanned."
-	case falseIf(conflictRules...)(e).reason != "":
-		return ReasonNotApproved, "Do not approve yet. Resolve the Degraded condition first."
-	case !planned:
-		message = "See RetirementPlanned first."
-	}
-	return ReasonNotApproved, joinSentences(message, fmt.Sprintf(
-		"Review the plans of %s in nodes[].retirement, and set spec.retirement.approvedDigest to %s.",
-		e.formatNodeList(), e.retirement.digest), e.retirement.describeScanScope())
-}
+// Rules for the Retired condition.
 
-// formatNodeList formats the plan's node names for use within a sentence.
-func (e *evaluation) formatNodeList() string {
-	return formatList(e.nodeNames(func(*node) bool { return true }))
-}
-
-// Rules for the RetirementApplied condition.
-
-// minVersionCaveat accompanies a retirement that completes without evidence.
-const minVersionCaveat = "This does not mean that a minimum version can be raised in OpenBao. That requires separate " +
-	"evidence and an empty retirement plan on every node."
-
-func noValidApproval(e *evaluation) (reason, message string) {
-	if e.retirement.approved {
+// retirementRejected matches a retirement that can never be applied.
+func retirementRejected(e *evaluation) (reason, message string) {
+	if !e.isRetirementIn(v1alpha1.ApprovalInvalid, v1alpha1.ApprovalLapsed) {
 		return "", ""
 	}
-	return ReasonNotApproved, "The retirement has no valid approval; see RetirementApproved."
+	return e.retirement.Reason, joinSentences(e.retirement.Message, "Do not apply this retirement; replace or remove spec.retirement.")
 }
 
-func notApplied(e *evaluation) (reason, message string) {
-	switch rest := e.remainingNodes(); {
-	case len(rest) == 0:
+func approvedButNotApplied(e *evaluation) (reason, message string) {
+	if !e.isRetirementIn(v1alpha1.ApprovalApproved) {
 		return "", ""
-	case len(rest) == len(e.nodes):
-		return ReasonNotApplied, joinSentences("No node has applied the retirement.", e.nextApplyStep())
 	}
-	return ReasonPartlyApplied, joinSentences(sentenceAbout(e.appliedNodes(), "has", "have", "applied the retirement."), e.nextApplyStep())
+	before := e.retirement.BeforeVersion
+	return ReasonApproved, sentenceEndingIn(fmt.Sprintf("Retiring the versions below %d is approved, and remains to be applied on", before),
+		e.nodesRetainingBelow(before), e.describeScanScope())
 }
 
-func appliedWhenLastSeen(e *evaluation) (reason, message string) {
-	reason, message = nodesNotReporting(e)
-	if message == "" || len(e.remainingNodes()) > 0 {
+// versionsReturned matches nodes that retain a version of a completed retirement.
+func versionsReturned(e *evaluation) (reason, message string) {
+	if !e.isRetirementIn(v1alpha1.ApprovalCompleted) {
 		return "", ""
 	}
-	return reason, joinSentences("Every node had applied the retirement when it last reported.", message)
+	before := e.retirement.BeforeVersion
+	return ReasonVersionsReturned, sentenceAbout(e.nodesRetainingBelow(before), "retains", "retain", fmt.Sprintf(
+		"retired versions below %d, as a new or restored node does. Do not raise min_decryption_version. Retire the "+
+			"versions again, or remove spec.retirement if you restored them intentionally.", before))
 }
 
 func allApplied(e *evaluation) (reason, message string) {
-	return ReasonAllApplied, joinSentences(fmt.Sprintf("%s applied the retirement below version %d.",
-		e.formatAllNodes(), e.retirement.spec.BeforeVersion), e.retirement.describeScanConclusion())
-}
-
-// nextApplyStep describes the next step of an approved retirement, or why it is blocked.
-func (e *evaluation) nextApplyStep() string {
-	rest := e.remainingNodes()
-	if len(rest) == 0 {
-		return ""
+	message = fmt.Sprintf("%s retired the versions below %d.", e.formatAllNodes(), e.retirement.BeforeVersion)
+	if e.retirement.Reason == ReasonAlreadyRetired {
+		return ReasonAlreadyRetired, joinSentences(message, e.retirement.Message)
 	}
-	return cmp.Or(e.applyBlocker(), fmt.Sprintf("Run nodes[].retirement.command on %s, one node at a time.", formatList(rest)))
+	return ReasonAllApplied, joinSentences(message, e.describeScanScope())
 }
 
-// appliedWithoutApproval is a rule for the Degraded condition.
+// appliedWithoutApproval matches nodes that removed a version that neither a completed retirement
+// nor spec.retirement covers.
 func appliedWithoutApproval(e *evaluation) (reason, message string) {
-	if e.retirement == nil || e.retirement.acceptedDigest != "" {
+	covered := e.retiredBefore()
+	if covered == 0 {
 		return "", ""
 	}
-	return ReasonAppliedWithoutApproval,
-		sentenceAbout(e.nodeNames(func(n *node) bool { return e.retirement.byNode[n.name].hasRemovedVersions() }), "has", "have",
-			"applied the retirement without a valid approval. Revert it with `bao-kms-provider "+
-				"restore-versions`, or complete the approval; see RetirementApproved. If it was applied "+
-				"intentionally on all nodes, delete the plan.")
+	if e.retirement != nil {
+		covered = max(covered, e.retirement.BeforeVersion)
+	}
+	return ReasonAppliedWithoutApproval, sentenceAbout(e.nodeNames(func(n *node) bool { return n.hasRemovedFrom(covered) }),
+		"has", "have", "removed key versions without an approval in this plan, or etcd was restored. If stored objects need "+
+			"those versions, run `bao-kms-provider restore-versions`. Otherwise, approve the retirement.")
 }

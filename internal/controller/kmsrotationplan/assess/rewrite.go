@@ -59,28 +59,35 @@ type rewrite struct {
 }
 
 // evaluateRewrite returns the state of the requested rewrite, or nil if none is requested.
-// Migrations start only while a rewrite is safe. A failed migration is retried only after an
-// administrator deletes it. A successful one is recorded in the status and is not repeated.
-func (e *evaluation) evaluateRewrite(in Input) *rewrite {
-	spec, migrator := e.plan.Spec.Rewrite, in.Migrator
+// Migrations start only while a rewrite is safe and the API servers are known to encrypt. A failed
+// migration is retried only after an administrator deletes it. A successful rewrite is recorded in
+// the status and is not repeated for the same key.
+func (e *evaluation) evaluateRewrite(migrator Migrator) *rewrite {
+	spec := e.plan.Spec.Rewrite
 	if spec == nil {
 		return nil
 	}
 	r := &rewrite{unavailableReason: migrator.UnavailableReason,
 		remoteNodes: e.nodeNames(func(n *node) bool { return n.hasValidReport() && !n.isLocal })}
-	canStart := e.isSettled() && migrator.UnavailableReason == "" && len(r.remoteNodes) == 0 && e.plan.DeletionTimestamp == nil
+	canStart := e.isRewriteAllowed() && migrator.UnavailableReason == "" && len(r.remoteNodes) == 0 &&
+		apiServersAgree(e).status == metav1.ConditionTrue
+	rewrittenManually := e.plan.RewrittenResources(e.newestKey().KeyIDHash)
 	recorded, ended := false, 0
 	for _, name := range spec.Resources {
 		current := v1alpha1.ResourceRewrite{Resource: name, Migration: e.migrationName(name)}
-		previous := e.previousRewrite(current)
+		previous := e.previousRewrite(name)
 		i := slices.IndexFunc(migrator.Migrations,
 			func(m storagemigrationv1.StorageVersionMigration) bool { return m.Name == current.Migration })
 		switch {
+		case previous.State == v1alpha1.MigrationSucceeded:
+			current = previous
+		case slices.Contains(rewrittenManually, name):
+			current.Migration, current.State = "", v1alpha1.MigrationSucceeded
 		case i >= 0:
 			current.State, current.Message = migrationState(&migrator.Migrations[i])
-		case previous.State == v1alpha1.MigrationSucceeded, previous.State != "" && migrator.UnavailableReason != "":
+		case previous.State != "" && migrator.UnavailableReason != "":
 			current = previous
-		case migrator.ResourceErrors[name] != "":
+		case migrator.ResourceErrors[name] != "" && len(r.remoteNodes) == 0:
 			current.Migration, current.Message = "", sanitizeText(migrator.ResourceErrors[name])
 		case canStart && migrator.SpaceProblem != nil:
 			r.spaceProblem = migrator.SpaceProblem
@@ -124,11 +131,11 @@ func (e *evaluation) setRewriteTimes(r *rewrite, recorded, ended bool) {
 	}
 }
 
-// previousRewrite returns the previous status of the same resource and migration, if any.
-func (e *evaluation) previousRewrite(current v1alpha1.ResourceRewrite) v1alpha1.ResourceRewrite {
-	if e.prev.Rewrite != nil {
+// previousRewrite returns the previous status of the resource's rewrite with the same key, if any.
+func (e *evaluation) previousRewrite(resource string) v1alpha1.ResourceRewrite {
+	if e.prev.Rewrite != nil && len(e.prev.History) > 0 && e.prev.History[0].KeyIDHash == e.newestKey().KeyIDHash {
 		for _, p := range e.prev.Rewrite.Resources {
-			if p.Resource == current.Resource && p.Migration == current.Migration {
+			if p.Resource == resource {
 				return p
 			}
 		}
@@ -136,18 +143,27 @@ func (e *evaluation) previousRewrite(current v1alpha1.ResourceRewrite) v1alpha1.
 	return v1alpha1.ResourceRewrite{}
 }
 
-// migrationName returns a name that is unique per plan, resource and trigger. The trigger is
-// evidenceFrom if a retirement is requested, and the newest common key otherwise.
-func (e *evaluation) migrationName(resource string) string {
-	trigger := ""
-	switch {
-	case e.retirement != nil && e.retirement.evidenceFrom != nil:
-		trigger = formatTime(e.retirement.evidenceFrom.Time)
-	case e.retirement == nil && e.newest != nil:
-		trigger = e.newest.KeyIDHash
+func (e *evaluation) isRewriteAllowed() bool { return e.isSettled() && e.plan.DeletionTimestamp == nil }
+
+// hasRewriteSucceeded reports whether every requested resource was rewritten with the newest key.
+func (e *evaluation) hasRewriteSucceeded() bool {
+	return e.rewrite != nil && e.rewrite.status.EndedAt != nil && len(e.rewrite.failedMigrations()) == 0
+}
+
+func (r *rewrite) failedMigrations() []string {
+	var names []string
+	for _, p := range r.status.Resources {
+		if p.State == v1alpha1.MigrationFailed {
+			names = append(names, p.Migration)
+		}
 	}
+	return names
+}
+
+// migrationName returns a name that is unique per plan, resource and key.
+func (e *evaluation) migrationName(resource string) string {
 	const maxPrefixLength = 240 // leaves room for the suffix within the 253-character limit
-	sum := sha256.Sum256(fmt.Appendf(nil, "%s\n%s\n%s", e.plan.UID, resource, trigger))
+	sum := sha256.Sum256(fmt.Appendf(nil, "%s\n%s\n%s", e.plan.UID, resource, e.newestKey().KeyIDHash))
 	return fmt.Sprintf("%s-%x", strings.TrimRight(e.plan.Name[:min(len(e.plan.Name), maxPrefixLength)], "-."), sum[:5])
 }
 
@@ -161,47 +177,51 @@ func migrationState(m *storagemigrationv1.StorageVersionMigration) (state v1alph
 	return v1alpha1.MigrationPending, ""
 }
 
-func rewriteNotRequested(e *evaluation) (reason, message string) {
-	if e.rewrite != nil {
-		return "", ""
-	}
-	return ReasonNotRequested, "The plan does not request a rewrite."
-}
-
-// rewriteVerified takes precedence over migration states, because a manual rewrite can complete the
-// work of a failed migration.
+// rewriteVerified matches if accepted scans show that no object uses a version below the newest.
 func rewriteVerified(e *evaluation) (reason, message string) {
-	if e.retirement == nil || e.retirement.digest == "" {
+	if !e.isRetirementIn(v1alpha1.ApprovalApproved, v1alpha1.ApprovalCompleted) || e.retirement.Reason == ReasonAlreadyRetired ||
+		e.retirement.BeforeVersion != e.newestKey().TransitVersion {
 		return "", ""
 	}
-	return ReasonRewriteVerified, joinSentences("The scans in spec.retirement.evidence found no objects that use the old versions.",
-		e.retirement.describeScanScope())
+	return ReasonRewriteVerified, joinSentences("The scans in spec.retirement found no objects that use the old versions.",
+		e.describeScanScope())
 }
 
-// rewriteCommand returns the command that rewrites resources without the migration API.
-func rewriteCommand(resources ...string) string {
-	return fmt.Sprintf("`bao-kms-manager rewrite %s`", strings.Join(resources, " "))
+// noOlderVersions matches if a rewrite would be a manual step although no rotation calls for it.
+func noOlderVersions(e *evaluation) (reason, message string) {
+	isManual := e.rewrite.unavailableReason != "" || len(e.rewrite.remoteNodes) > 0 || e.matches(metricsUnavailable)
+	if oldest, _ := e.oldestVersionRange(); !isManual || e.key == nil || int(oldest) < e.key.TransitVersion {
+		return "", ""
+	}
+	return ReasonNoOlderVersions, "The nodes retain no older version, so no rewrite is due until the next rotation."
 }
 
 func remoteCluster(e *evaluation) (reason, message string) {
 	return ReasonRemoteCluster, sentenceEndingIn("The data belongs to another cluster: no Node in this cluster owns the reports of",
-		e.rewrite.remoteNodes, fmt.Sprintf(
-			"Once RewriteSafe is True, run %s with that cluster's kubeconfig and remove spec.rewrite from the plan.",
+		e.rewrite.remoteNodes, fmt.Sprintf("Once RewriteSafe is True, run `%s` with that cluster's kubeconfig.",
 			rewriteCommand(e.plan.Spec.Rewrite.Resources...)))
 }
 
-func cannotMigrate(e *evaluation) (reason, message string) {
-	switch e.rewrite.unavailableReason {
-	case ReasonNoMigrationAPI:
-		message = "The API server does not serve StorageVersionMigration in storagemigration.k8s.io/v1. " +
-			"Upgrade to Kubernetes 1.37 or later and enable the feature gate StorageVersionMigrator. " +
-			"Alternatively, once RewriteSafe is True, run " + rewriteCommand(e.plan.Spec.Rewrite.Resources...) +
-			" and remove spec.rewrite from the plan."
-	case ReasonMigrationsUnreadable:
-		message = "The manager cannot list StorageVersionMigrations. Apply config/rbac from this release; if " +
-			"this persists, check the manager log."
+func noMigrationAPI(e *evaluation) (reason, message string) {
+	if e.rewrite.unavailableReason != ReasonNoMigrationAPI {
+		return "", ""
 	}
-	return e.rewrite.unavailableReason, message
+	return ReasonNoMigrationAPI, fmt.Sprintf("Run `%s`. Automatic rewrites require Kubernetes 1.37 or later with the feature gate "+
+		"StorageVersionMigrator.", rewriteCommand(e.plan.Spec.Rewrite.Resources...))
+}
+
+func migrationsUnreadable(e *evaluation) (reason, message string) {
+	if e.rewrite.unavailableReason != ReasonMigrationsUnreadable || len(e.rewrite.remoteNodes) > 0 || e.hasRewriteSucceeded() {
+		return "", ""
+	}
+	return ReasonMigrationsUnreadable, "The manager cannot list StorageVersionMigrations. Apply config/rbac from this release; if " +
+		"this persists, check the manager log."
+}
+
+// encryptionUnconfirmed explains why migrations wait for the APIServersAgree condition.
+func encryptionUnconfirmed(e *evaluation) (reason, message string) {
+	cause := e.results[v1alpha1.ConditionAPIServersAgree]
+	return cause.reason, joinSentences("Migrations start only when the API servers are known to encrypt.", cause.message)
 }
 
 func spaceCheckFailed(e *evaluation) (reason, message string) {
@@ -216,7 +236,7 @@ func spaceCheckFailed(e *evaluation) (reason, message string) {
 	case spec.EtcdQuotaBytes == 0:
 		remedy = "This quota is assumed. Set spec.rewrite.etcdQuotaBytes if it differs, or defragment etcd."
 	}
-	return problem.Reason, fmt.Sprintf("%s %s Alternatively, remove spec.rewrite and run %s, which can pause for compaction.",
+	return problem.Reason, fmt.Sprintf("%s %s Alternatively, run `%s`, which can pause for compaction.",
 		sentenceWithDetail("Migrations cannot start", sanitizeText(problem.Cause)), remedy, rewriteCommand(spec.Resources...))
 }
 
@@ -234,7 +254,7 @@ func rewriteFailed(e *evaluation) (reason, message string) {
 		if p.State == v1alpha1.MigrationFailed {
 			failures = append(failures,
 				fmt.Sprintf("%s Fix the cause, then run `kubectl delete storageversionmigrations "+
-					"%s` so that the manager re-creates the migration, or run %s.",
+					"%s` so that the manager re-creates the migration, or run `%s`.",
 					sentenceWithDetail("Rewriting "+p.Resource+" failed", p.Message), p.Migration, rewriteCommand(p.Resource)))
 		}
 	}
@@ -270,38 +290,30 @@ func rewriteInProgress(e *evaluation) (reason, message string) {
 		"waiting for Kubernetes, which runs one migration per resource at a time. If this persists, "+
 			"check `kubectl get storageversionmigrations` and the logs of the manager and "+
 			"kube-controller-manager, which needs the StorageVersionMigrator feature gate."))
-	switch {
-	case message == "", e.isSettled():
-	case e.retirement != nil:
-		message = joinSentences(message,
-			fmt.Sprintf("RewriteSafe is no longer True. Migrations in progress remain valid as long as OpenBao "+
-				"rejects encryption with versions below %d.", e.retirement.spec.BeforeVersion))
-	default:
+	if message != "" && !e.isSettled() {
 		message = joinSentences(message, "RewriteSafe is no longer True, so new writes might use an older key. Verify the result "+
-			"with `bao-kms-manager evidence`.")
+			"with `kubectl baokms evidence`.")
+	}
+	if len(running) == 0 {
+		return ReasonMigrationPending, message
 	}
 	return ReasonRewriting, message
 }
 
 func rewriteNotSafe(e *evaluation) (reason, message string) {
-	waiting := e.rewrite.waiting
-	return ReasonNotSafe, sentenceAbout(waiting, "is", "are",
-		"not rewritten until RewriteSafe is True. A rewrite that used an older key or preceded a "+
-			"required min_encryption_version increase must be repeated.")
+	if e.isRewriteAllowed() {
+		return "", ""
+	}
+	return ReasonNotSafe, fmt.Sprintf("The rewrite of %s waits until RewriteSafe is True.", formatList(e.rewrite.waiting))
 }
 
-// rewriteUnverified matches after all migrations succeed. A migration can succeed despite skipping
+// rewriteUnverified matches after the rewrite succeeds. A migration can succeed despite skipping
 // objects.
 func rewriteUnverified(e *evaluation) (reason, message string) {
-	s := e.rewrite.status
-	next := "Run `bao-kms-manager evidence` to verify that no object uses an older version, and " +
-		"`bao-kms-manager rewrite` to rewrite any that do."
-	if e.retirement != nil {
-		next += fmt.Sprintf(" Then add the output of %s to spec.retirement.evidence.scans and set rewriteStartedAt to %s.",
-			scanCommand, formatTime(s.StartedAt.Time))
+	if !e.hasRewriteSucceeded() {
+		return "", ""
 	}
-	return ReasonRewriteUnverified,
-		fmt.Sprintf("Kubernetes reports that %s %s rewritten between %s and %s, but migrations can skip objects. %s",
-			formatList(e.plan.Spec.Rewrite.Resources), pluralize(len(s.Resources), "was", "were"),
-			formatTime(s.StartedAt.Time), formatTime(s.EndedAt.Time), next)
+	return ReasonRewriteUnverified, fmt.Sprintf("The rewrite of %s finished at %s. Only a scan shows that it skipped no object; "+
+		"`kubectl baokms evidence` and `kubectl baokms retire` perform one.",
+		formatList(e.plan.Spec.Rewrite.Resources), formatTime(e.rewrite.status.EndedAt.Time))
 }

@@ -15,25 +15,27 @@ import (
 )
 
 // This file contains the rules for NodesReporting, Converged, RewriteSafe and PreflightPassed, and
-// the key-related rules for Degraded.
+// the rules that detect conflicts.
 
 func noNodes(e *evaluation) (reason, message string) {
 	if len(e.nodes) > 0 {
 		return "", ""
 	}
-	return ReasonNoNodes, "The plan matches no nodes. Correct spec.nodes."
+	return ReasonNoNodes, "The plan matches no nodes. Correct spec.nodes, which defaults to the Nodes labeled " +
+		v1alpha1.ControlPlaneLabel + "."
 }
 
 // invalidReports groups the nodes without a valid report by cause and gives a remedy for each.
 func invalidReports(e *evaluation) (reason, message string) {
+	otherProviders := e.groupNodes(func(n *node) string { return sanitizeText(n.otherProvider) })
 	for _, c := range []struct{ code, reason, singular, plural, rest string }{
 		{NodeReportMissing, ReasonReportsMissing, "has", "have", "no KMSNodeReport. Start the node reporter, or correct spec.nodes."},
 		{NodeReportEmpty, ReasonReportsMissing, "has", "have", "an empty KMSNodeReport. Check its conditions and the node reporter log."},
 		{NodeReportTooOld, ReasonReportsTooOld, "has", "have", fmt.Sprintf(
 			"not reported for %s or longer. Check the KMSNodeReport's conditions, then the provider and the node reporter.", e.maxAge)},
 		{NodeReportOtherProvider, ReasonReportsUnusable, "reports", "report",
-			"a provider name that differs from spec.providerName. Correct spec.nodes or the provider's " +
-				"transit.keyIdScope.providerName."},
+			fmt.Sprintf("only the provider name %s. Start the node reporter for this provider, correct spec.nodes, or "+
+				"re-create the plan with the right spec.providerName.", formatList(slices.Sorted(maps.Keys(otherProviders))))},
 		{NodeReportFromFuture, ReasonReportsUnusable, "has", "have", "a clock that is ahead of the manager's. Synchronize the clocks."},
 		{NodeReportOutdated, ReasonReportsUnusable, "has", "have",
 			"a report that is older than the previous one. If this persists, correct the node's clock."},
@@ -98,7 +100,8 @@ func rotationPending(e *evaluation) (reason, message string) {
 		}
 	}
 	return ReasonRotationPending,
-		sentenceAbout(names, "is", "are", "waiting to promote a new version. Promotion is automatic; no action is required.")
+		sentenceAbout(names, "is", "are", "waiting to promote a new version. Promotion is automatic. Back up OpenBao "+
+			"before data depends on that version.")
 }
 
 func keysDiffer(e *evaluation) (reason, message string) {
@@ -113,27 +116,7 @@ func keysDiffer(e *evaluation) (reason, message string) {
 		parts = append(parts, formatList(groups[k])+" with "+formatKey(k))
 	}
 	return ReasonKeysDiffer, fmt.Sprintf("The nodes encrypt with different keys: %s. Wait for all nodes to promote the newest "+
-		"version; run `bao-kms-provider rotation-plan` on any node that does not.", formatList(parts))
-}
-
-// notTargetVersion compares the common version with the target or, if there is none, with
-// beforeVersion. It does not match while a version is pending, to avoid prompting a second
-// rotation.
-func notTargetVersion(e *evaluation) (reason, message string) {
-	target, retirementSpec := e.plan.Spec.TargetTransitVersion, e.plan.Spec.Retirement
-	if target == nil && retirementSpec != nil && e.key != nil && e.key.TransitVersion < int(retirementSpec.BeforeVersion) {
-		target = &retirementSpec.BeforeVersion
-	}
-	_, pending := rotationPending(e)
-	if e.key == nil || target == nil || e.key.TransitVersion == int(*target) || pending != "" {
-		return "", ""
-	}
-	next := fmt.Sprintf("Rotate the key in OpenBao unless its latest_version is already %d. Then wait for every node to promote it.", *target)
-	if e.key.TransitVersion > int(*target) {
-		next = "Nodes cannot return to an older version; correct spec.targetTransitVersion."
-	}
-	return ReasonNotTargetVersion, fmt.Sprintf("%s: %s; the plan requires version %d. %s",
-		e.formatAllNodes(), formatKey(*e.key), *target, next)
+		"version; run `bao-kms-provider verify-rotation` on any node that does not.", formatList(parts))
 }
 
 func allAgree(e *evaluation) (reason, message string) {
@@ -144,7 +127,7 @@ func allAgree(e *evaluation) (reason, message string) {
 // updateSettleTimer starts or continues the settle timer. The package comment lists the events that
 // restart it.
 func (e *evaluation) updateSettleTimer() {
-	if len(e.nodes) == 0 || settleBlocker(e).reason != "" {
+	if len(e.nodes) == 0 || settleBlocker(e).matched() {
 		return
 	}
 	since := ceilSecond(e.now)
@@ -173,10 +156,6 @@ func (e *evaluation) canContinueTimer() bool {
 	if safe == nil || safe.Status != metav1.ConditionTrue && safe.Reason != ReasonSettling {
 		return false
 	}
-	// A timer that predates this retirement did not take min_encryption_version into account.
-	if spec := e.plan.Spec.Retirement; spec != nil && (p.Retirement == nil || p.Retirement.BeforeVersion != spec.BeforeVersion) {
-		return false
-	}
 	return !slices.ContainsFunc(e.nodes, func(n *node) bool { return n.prev == nil })
 }
 
@@ -191,27 +170,6 @@ func notConverged(e *evaluation) (reason, message string) {
 		return "", ""
 	}
 	return ReasonNotConverged, "Do not rewrite yet. " + cause
-}
-
-// minEncryptionVersionTooLow matches until OpenBao rejects encryption with the versions being
-// retired, which stops a returning node from writing with an old key.
-func minEncryptionVersionTooLow(e *evaluation) (reason, message string) {
-	spec := e.plan.Spec.Retirement
-	if spec == nil {
-		return "", ""
-	}
-	unrestricted := e.nodeNames(func(n *node) bool {
-		minVersion, ok := n.minEncryptionVersion()
-		return !ok || minVersion < int(spec.BeforeVersion)
-	})
-	if len(unrestricted) == 0 {
-		return "", ""
-	}
-	return ReasonMinEncryptionVersionTooLow,
-		fmt.Sprintf("Do not rewrite yet. OpenBao still allows encryption with versions below %d, as %s %s. Run "+
-			"`bao write MOUNT/keys/KEY/config min_encryption_version=%d`. This reversible change "+
-			"prevents a node that was offline from writing with an old key after the rewrite.",
-			spec.BeforeVersion, formatList(unrestricted), pluralize(len(unrestricted), "reports", "report"), spec.BeforeVersion)
 }
 
 func settleTimePending(e *evaluation) (reason, message string) {
@@ -368,24 +326,14 @@ func (e *evaluation) describeRemovedActiveKeys() string {
 		"restore-versions`, or lower state.retiredBefore on a diskless node."
 }
 
-// newestKey returns the newest key that all nodes have used at the same time.
-func (e *evaluation) newestKey() *v1alpha1.ObservedKey {
-	if k, previous := e.key, e.prev.NewestKey; k != nil && (previous == nil || clampInt32(k.TransitVersion) > previous.TransitVersion) {
-		return &v1alpha1.ObservedKey{KeyIDHash: k.KeyIDHash, TransitVersion: clampInt32(k.TransitVersion), FirstSeen: floorSecond(e.now)}
-	}
-	return e.prev.NewestKey.DeepCopy()
-}
-
 // keyVersionRegressed matches nodes that use a superseded key, because their registry was lost or
 // restored or because they were offline during the rotation.
 func keyVersionRegressed(e *evaluation) (reason, message string) {
-	if e.newest == nil {
-		return "", ""
-	}
+	newest := e.newestKey()
 	var names []string
 	for _, n := range e.nodes {
-		if k, ok := n.activeKey(); ok && (clampInt32(k.TransitVersion) < e.newest.TransitVersion ||
-			clampInt32(k.TransitVersion) == e.newest.TransitVersion && k.KeyIDHash != e.newest.KeyIDHash) {
+		if k, ok := n.activeKey(); ok && (clampInt32(k.TransitVersion) < newest.TransitVersion ||
+			clampInt32(k.TransitVersion) == newest.TransitVersion && k.KeyIDHash != newest.KeyIDHash) {
 			names = append(names, fmt.Sprintf("%s (%s)", n.name, formatKey(k)))
 		}
 	}
@@ -393,9 +341,5 @@ func keyVersionRegressed(e *evaluation) (reason, message string) {
 		"with a key that was superseded by %s. Do not rewrite data or retire versions. Wait for the "+
 			"promotion; if it does not occur, restore the newest state files or, for a diskless node, "+
 			"the key in OpenBao.",
-		formatKey(report.Key{KeyIDHash: e.newest.KeyIDHash, TransitVersion: int(e.newest.TransitVersion)})))
-}
-
-func reportsConsistent(*evaluation) (reason, message string) {
-	return ReasonConsistent, "The keys in the node reports do not conflict with each other or with the plan."
+		formatKey(report.Key{KeyIDHash: newest.KeyIDHash, TransitVersion: int(newest.TransitVersion)})))
 }

@@ -8,32 +8,19 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/baokms/baokms/api/v1alpha1"
-	"github.com/baokms/baokms/internal/text"
+	"github.com/baokms/baokms/api/retirement"
 )
 
-// computeEvidenceRevision returns the revision that a scan of the local etcd cluster must exceed,
-// or 0 if it is not set yet. The local etcd cluster is the one that stores the plan.
-//
-// A restore can bring back data that an earlier scan did not see, so the revision advances on two
-// signs of one: the status expired before a digest was published, or a scan has a revision that
-// etcd has not reached.
-func (e *evaluation) computeEvidenceRevision(prevStatus *v1alpha1.RetirementStatus, hasEvidenceFrom bool) int64 {
-	if !hasEvidenceFrom || prevStatus.EvidenceFrom == nil {
-		return 0
-	}
-	from, current := prevStatus.EvidenceRevision, e.planRevision()
-	if from == 0 || prevStatus.Digest == "" && !e.isPreviousStatusValid() {
-		from = max(from, current)
-	}
-	if evidence := e.plan.Spec.Retirement.Evidence; evidence != nil {
-		for _, scan := range evidence.Scans {
-			if e.isLocalScan(scan) && scan.Revision >= current {
-				from = max(from, scan.Revision)
-			}
+// etcdRestored matches a scan of the local etcd cluster, the one that stores the plan, whose revision
+// is not below the plan's. Without a restore, the plan is always written after the scan.
+func etcdRestored(e *evaluation) (reason, message string) {
+	for _, scan := range e.plan.Spec.Retirement.Scans {
+		if e.isLocalScan(scan) && scan.Revision >= e.planRevision() {
+			return ReasonEtcdRestored, fmt.Sprintf("The scan of revision %d is from another etcd cluster, or etcd has since been "+
+				"restored. If restored objects need a removed version, run `bao-kms-provider restore-versions` on every node.", scan.Revision)
 		}
 	}
-	return from
+	return "", ""
 }
 
 // planRevision returns the etcd revision of the plan's last write, or 0 if its resourceVersion is
@@ -46,41 +33,33 @@ func (e *evaluation) planRevision() int64 {
 	return revision
 }
 
-// scanValidator compares the scans in the evidence with the nodes' registries.
+// scanValidator compares the scans in spec.retirement with the nodes' registries.
 type scanValidator struct {
 	*evaluation
-	r             *retirement
-	scans         []v1alpha1.Scan
-	active        map[string]bool // hashes of the nodes' active keys
+	before        int32
+	scans         []retirement.Scan
+	active        string          // hash of the key that was active during the scans
 	known         map[string]bool // hashes of all keys in the nodes' registries
 	providerNames map[string]bool // the provider's names in the EncryptionConfiguration
 }
 
-// validateScans returns the first problem with the scans, or empty strings if they are sufficient.
-func (e *evaluation) validateScans(r *retirement) (reason, message string) {
-	s := scanValidator{evaluation: e, r: r, scans: r.spec.Evidence.Scans, active: map[string]bool{},
+// invalidScans returns the first problem with the scans. It requires a settled encryption minimum
+// and a valid report from every node.
+func invalidScans(e *evaluation) (reason, message string) {
+	spec := e.plan.Spec.Retirement
+	s := scanValidator{evaluation: e, before: spec.BeforeVersion, scans: spec.Scans, active: spec.Nodes[0].ActiveKeyIDHash,
 		known: map[string]bool{}, providerNames: map[string]bool{}}
 	for _, n := range e.nodes {
-		if v := r.byNode[n.name].plan; v != nil {
-			s.active[v.ActiveKeyIDHash] = true
-		} else if k, ok := n.activeKey(); ok {
-			s.active[k.KeyIDHash] = true
-		}
-		if n.hasValidReport() {
-			for _, k := range n.report.Snapshots {
-				s.known[k.KeyIDHash] = true
-			}
+		for _, k := range n.report.Snapshots {
+			s.known[k.KeyIDHash] = true
 		}
 	}
 	for _, scan := range s.scans {
 		for _, n := range scan.Needs {
-			if s.active[n.KeyIDHash] {
+			if n.KeyIDHash == s.active {
 				s.providerNames[n.ProviderName] = true
 			}
 		}
-	}
-	if len(s.known) == 0 {
-		return ReasonNotApproved, "The scans cannot be validated because no node reports its keys; see NodesReporting."
 	}
 	for _, check := range []func() (reason, message string){s.checkComplete, s.checkPresent, s.checkRevisions, s.checkActiveKey,
 		s.checkOldVersions, s.checkOutsidePrefix, s.checkUnknownKeys, s.checkUnknownFormats, s.checkPlaintext} {
@@ -91,12 +70,12 @@ func (e *evaluation) validateScans(r *retirement) (reason, message string) {
 	return "", ""
 }
 
-const scanCommand = "`bao-kms-manager evidence URL --output evidence`"
+const scanCommand = "`kubectl baokms retire`"
 
 // isLocalScan reports whether the scan is of the etcd cluster that stores the plan. A remote
 // cluster can contain a plan with the same name, so afterRevision takes precedence for remote
 // nodes.
-func (e *evaluation) isLocalScan(scan v1alpha1.Scan) bool {
+func (e *evaluation) isLocalScan(scan retirement.Scan) bool {
 	return slices.Contains(scan.Plans, e.plan.Name) && (e.hasLocalNodes() || scan.AfterRevision == 0)
 }
 
@@ -118,35 +97,29 @@ func (s *scanValidator) checkComplete() (reason, message string) {
 func (s *scanValidator) checkPresent() (reason, message string) {
 	switch {
 	case len(s.scans) == 0:
-		return ReasonScanMissing, "The evidence contains no etcd scan. Add the output of " + scanCommand +
-			" to spec.retirement.evidence.scans for every etcd cluster that the API servers use."
+		return ReasonScanMissing, "The retirement contains no etcd scan. Generate it with " + scanCommand + "."
 	case s.hasLocalNodes() && !slices.ContainsFunc(s.scans, s.isLocalScan):
-		return ReasonScanMissing, "spec.retirement.evidence.scans has no scan of the etcd cluster that stores this plan. " +
-			"Add the output of " + scanCommand + "; if the API server's --etcd-prefix has several path segments, pass that flag too."
+		return ReasonScanMissing, "The retirement has no scan of the etcd cluster that stores this plan. " +
+			"Pass it to " + scanCommand + " with --etcd; if the API server's --etcd-prefix has several path segments, pass that flag too."
 	}
 	return "", ""
 }
 
 func (s *scanValidator) checkRevisions() (reason, message string) {
-	// Until evidenceRevision is set, the plan's revision is a lower bound for it.
-	from := cmp.Or(s.r.evidenceRevision, s.planRevision())
+	from := s.minimum.Revision
 	for _, scan := range s.scans {
 		subject := fmt.Sprintf("The scan of revision %d", scan.Revision)
 		switch {
-		case s.isLocalScan(scan) && max(scan.Revision+1, from) > s.planRevision():
-			return ReasonScanTooOld, "A scan is from a different etcd cluster than the one that stores this plan, or etcd has " +
-				"since been restored. Delete the plan and re-create it without evidence."
 		case s.isLocalScan(scan) && scan.Revision <= from:
 			return ReasonScanTooOld,
 				fmt.Sprintf("%s is too old: it must be above revision %d. Scan that etcd again with %s.", subject, from, scanCommand)
 		case s.isLocalScan(scan):
 		case scan.AfterRevision == 0:
 			return ReasonAfterRevisionMissing,
-				fmt.Sprintf("%s cannot be dated because its etcd cluster does not store this plan. Set afterRevision to "+
-					"that cluster's revision at %s or later, as printed by `bao-kms-manager evidence`.",
-					subject, formatTime(s.r.evidenceFrom.Time))
-		case scan.Revision <= scan.AfterRevision:
-			return ReasonScanTooOld, fmt.Sprintf("%s is not above its afterRevision, %d. Scan that etcd again with %s.",
+				fmt.Sprintf("%s cannot be dated because its etcd cluster does not store this plan. Scan the running "+
+					"datastore with %s.", subject, scanCommand)
+		case scan.Revision < scan.AfterRevision:
+			return ReasonScanTooOld, fmt.Sprintf("%s is below its afterRevision, %d. Scan that etcd again with %s.",
 				subject, scan.AfterRevision, scanCommand)
 		}
 	}
@@ -156,11 +129,11 @@ func (s *scanValidator) checkRevisions() (reason, message string) {
 // checkActiveKey requires one scan to contain the active key. For local nodes, it must be the local
 // scan. Other etcd clusters, such as one dedicated to Events, need not contain the key.
 func (s *scanValidator) checkActiveKey() (reason, message string) {
-	hasActiveKey := func(scan v1alpha1.Scan) bool {
-		return slices.ContainsFunc(scan.Needs, func(n v1alpha1.ScanNeed) bool { return s.active[n.KeyIDHash] })
+	hasActiveKey := func(scan retirement.Scan) bool {
+		return slices.ContainsFunc(scan.Needs, func(n retirement.ScanNeed) bool { return n.KeyIDHash == s.active })
 	}
 	switch {
-	case slices.ContainsFunc(s.scans, func(scan v1alpha1.Scan) bool {
+	case slices.ContainsFunc(s.scans, func(scan retirement.Scan) bool {
 		return (!s.hasLocalNodes() || s.isLocalScan(scan)) && hasActiveKey(scan)
 	}):
 		return "", ""
@@ -176,15 +149,15 @@ func (s *scanValidator) checkActiveKey() (reason, message string) {
 // checkOldVersions finds data that requires a version being retired. Live objects must be
 // rewritten; older revisions disappear with compaction.
 func (s *scanValidator) checkOldVersions() (reason, message string) {
-	below := func(n v1alpha1.ScanNeed) bool {
-		return n.TransitVersion < s.r.spec.BeforeVersion && (s.providerNames[n.ProviderName] || s.known[n.KeyIDHash])
+	below := func(n retirement.ScanNeed) bool {
+		return n.TransitVersion < s.before && (s.providerNames[n.ProviderName] || s.known[n.KeyIDHash])
 	}
-	if live, resources := s.summarizeUsage(below, func(n v1alpha1.ScanNeed) int64 { return n.Live }); len(live) > 0 {
+	if live, resources := s.summarizeUsage(below, func(n retirement.ScanNeed) int64 { return n.Live }); len(live) > 0 {
 		return ReasonOldVersionsInUse,
-			fmt.Sprintf("Objects still use old versions: %s. Run `bao-kms-manager rewrite %s`, wait ten minutes, and scan again with %s.",
+			fmt.Sprintf("Objects still use old versions: %s. Run `kubectl baokms rewrite %s`, wait ten minutes, and scan again with %s.",
 				formatList(live), strings.Join(resources, " "), scanCommand)
 	}
-	if retained, _ := s.summarizeUsage(below, func(n v1alpha1.ScanNeed) int64 { return n.Retained }); len(retained) > 0 {
+	if retained, _ := s.summarizeUsage(below, func(n retirement.ScanNeed) int64 { return n.Retained }); len(retained) > 0 {
 		return ReasonOldVersionsRetained, fmt.Sprintf("Uncompacted etcd revisions still use old versions: %s. Wait up to ten minutes for "+
 			"compaction, then scan again with %s.", formatList(retained), scanCommand)
 	}
@@ -196,7 +169,7 @@ func (s *scanValidator) checkOldVersions() (reason, message string) {
 func (s *scanValidator) checkOutsidePrefix() (reason, message string) {
 	for _, scan := range s.scans {
 		for _, k := range scan.OutsidePrefix {
-			if s.known[k.KeyIDHash] && k.TransitVersion < s.r.spec.BeforeVersion && k.Live+k.Retained > 0 {
+			if s.known[k.KeyIDHash] && k.TransitVersion < s.before && k.Live+k.Retained > 0 {
 				return ReasonOldVersionsExcluded, fmt.Sprintf("Data outside the scanned prefix %s still uses version %d (%d live, %d "+
 					"uncompacted). Rewrite it through the API server that stores it, wait ten minutes, and scan again with %s.",
 					sanitizeText(scan.Prefix), k.TransitVersion, k.Live, k.Retained, scanCommand)
@@ -224,8 +197,8 @@ func (s *scanValidator) checkPlaintext() (reason, message string) {
 
 // checkUnknownKeys finds data that requires a key that is in no node's registry.
 func (s *scanValidator) checkUnknownKeys() (reason, message string) {
-	found, _ := s.summarizeUsage(func(n v1alpha1.ScanNeed) bool { return s.providerNames[n.ProviderName] && !s.known[n.KeyIDHash] },
-		func(n v1alpha1.ScanNeed) int64 { return n.Live + n.Retained })
+	found, _ := s.summarizeUsage(func(n retirement.ScanNeed) bool { return s.providerNames[n.ProviderName] && !s.known[n.KeyIDHash] },
+		func(n retirement.ScanNeed) int64 { return n.Live + n.Retained })
 	if len(found) == 0 {
 		return "", ""
 	}
@@ -239,7 +212,7 @@ func (s *scanValidator) checkUnknownFormats() (reason, message string) {
 	for _, scan := range s.scans {
 		if scan.Unknown > 0 {
 			return ReasonEncryptionUnknown, fmt.Sprintf("The scan of revision %d has %d %s with an unrecognized encryption format. Run "+
-				"`bao-kms-manager evidence` for details, then scan again with a newer release or after a rewrite.",
+				"`kubectl baokms evidence` for details, then scan again with a newer release or after a rewrite.",
 				scan.Revision, scan.Unknown, pluralize(int(min(scan.Unknown, 2)), "object", "objects"))
 		}
 	}
@@ -248,8 +221,8 @@ func (s *scanValidator) checkUnknownFormats() (reason, message string) {
 
 // summarizeUsage totals the matching entries by version and resource. It returns a description of
 // each total and the distinct resource names.
-func (s *scanValidator) summarizeUsage(matches func(v1alpha1.ScanNeed) bool,
-	countFunc func(v1alpha1.ScanNeed) int64) (found, resources []string) {
+func (s *scanValidator) summarizeUsage(matches func(retirement.ScanNeed) bool,
+	countFunc func(retirement.ScanNeed) int64) (found, resources []string) {
 	type usageKey struct {
 		resource string
 		version  int32
@@ -271,41 +244,35 @@ func (s *scanValidator) summarizeUsage(matches func(v1alpha1.ScanNeed) bool,
 	return found, slices.Sorted(maps.Keys(names))
 }
 
-// describeScanConclusion explains the implications of the scans for min_decryption_version. It
-// never suggests a value above beforeVersion, which later writes can still use. Any older versions
-// in the scans belong to other providers, which might share the Transit key.
-func (r *retirement) describeScanConclusion() string {
-	var revisions []int64
-	others := map[string]bool{}
-	for _, scan := range r.spec.Evidence.Scans {
-		revisions = append(revisions, scan.Revision)
+// providersWithOldVersions returns the provider names under which the scans found a version being
+// retired. In accepted scans, these belong to other providers.
+func (e *evaluation) providersWithOldVersions() []string {
+	spec := e.plan.Spec.Retirement
+	if spec == nil {
+		return nil
+	}
+	names := map[string]bool{}
+	for _, scan := range spec.Scans {
 		for _, n := range scan.Needs {
-			if n.TransitVersion < r.spec.BeforeVersion && n.Live+n.Retained > 0 {
-				others[n.ProviderName] = true
+			if n.TransitVersion < spec.BeforeVersion && n.Live+n.Retained > 0 {
+				names[sanitizeText(n.ProviderName)] = true
 			}
 		}
 		for _, k := range scan.OutsidePrefix {
-			if k.TransitVersion < r.spec.BeforeVersion && k.Live+k.Retained > 0 {
-				others[k.ProviderName] = true
+			if k.TransitVersion < spec.BeforeVersion && k.Live+k.Retained > 0 {
+				names[sanitizeText(k.ProviderName)] = true
 			}
 		}
 	}
-	conclusion := fmt.Sprintf("require no version of the plan's key below %d, which would allow min_decryption_version=%d in OpenBao.",
-		r.spec.BeforeVersion, r.spec.BeforeVersion)
-	if len(others) > 0 {
-		conclusion = fmt.Sprintf("still require older versions for %s. Do not change min_decryption_version in OpenBao "+
-			"unless those belong to a different Transit key.", sanitizeText(formatList(slices.Sorted(maps.Keys(others)))))
-	}
-	return joinSentences(fmt.Sprintf("The scanned objects (etcd revision %s) %s", text.FormatList(revisions), conclusion),
-		r.describeScanScope())
+	return slices.Sorted(maps.Keys(names))
 }
 
 // describeScanScope states what the scans covered, and which data in them this provider does not
 // protect. It accompanies every message that accepts the scans.
-func (r *retirement) describeScanScope() string {
+func (e *evaluation) describeScanScope() string {
 	var sources, unprotected []string
 	coverage := ""
-	for _, scan := range r.spec.Evidence.Scans {
+	for _, scan := range e.plan.Spec.Retirement.Scans {
 		scope := "all prefixes"
 		if scan.Prefix != "" {
 			scope = "only prefix " + scan.Prefix
