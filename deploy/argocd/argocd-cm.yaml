@@ -10,41 +10,33 @@ metadata:
   namespace: argocd
 data:
   resource.customizations.health.kms.baokms.io_KMSRotationPlan: |
-    -- Argo CD health check for KMSRotationPlan.
-    --
-    -- A sync waits for every resource in a wave to be Healthy and syncs no new commits meanwhile.
-    --   Progressing  Data cannot be rewritten yet. A later wave can perform the rewrite.
-    --   Healthy      Data can be rewritten, and the message gives the next step. Review, approval and
-    --                retirement are manual and can take days. Reporting them as Progressing or
-    --                Suspended would block the commit that contains the approval.
-    --   Degraded     The observed state conflicts with the plan. The sync fails.
-    local progressingPhases = {Observing = true, Rotating = true, Settling = true}
-    local healthyPhases = {RewriteSafe = true, AwaitingReview = true, Approved = true, Applying = true, Retired = true}
+    -- Argo CD health check for KMSRotationPlan. The message is the plan's next step.
+    local os = require("os")
+
+    local healthByWaitingFor = {
+      Nothing = "Healthy",    -- Ready
+      Time = "Progressing",   -- Reconciling, and expected to advance unattended
+      Operator = "Suspended", -- Reconciling, and waiting for a manual step
+      Repair = "Degraded",    -- Stalled
+    }
 
     local status = obj.status
-    if status == nil or status.phase == nil then
+    if status == nil or status.next == nil then
       return {status = "Progressing", message = "The plan has not been reconciled yet. Check that bao-kms-manager is running."}
     end
     if status.observedGeneration ~= obj.metadata.generation then
       return {status = "Progressing", message = "The status is outdated. Check that bao-kms-manager is running."}
     end
+    -- RFC 3339 timestamps in UTC sort chronologically.
+    if status.validUntil == nil or status.validUntil < os.date("!%Y-%m-%dT%H:%M:%SZ") then
+      return {status = "Degraded", message = "The status has expired. Check that bao-kms-manager is running."}
+    end
 
-    local message = status.phase
-    for _, condition in ipairs(status.conditions or {}) do
-      if condition.type == "Ready" then
-        message = status.phase .. ": " .. condition.message
-      end
+    local health = healthByWaitingFor[status.next.waitingFor]
+    if health == nil then
+      return {status = "Unknown", message = "The plan is in an unknown state. Update this health check."}
     end
-    if status.phase == "Degraded" then
-      return {status = "Degraded", message = message}
-    end
-    if progressingPhases[status.phase] then
-      return {status = "Progressing", message = message}
-    end
-    if healthyPhases[status.phase] then
-      return {status = "Healthy", message = message}
-    end
-    return {status = "Unknown", message = "Unknown phase " .. status.phase .. ". Update this health check."}
+    return {status = health, message = status.next.message}
   resource.customizations.health.kms.baokms.io_KMSNodeReport: |
     -- Argo CD health check for KMSNodeReport. Reporters create these objects, so the check applies only
     -- where Argo CD is configured to track them.

@@ -36,6 +36,20 @@ spec:
           each:
             type: Gauge
             gauge: {path: [status, observedGeneration]}
+        - name: valid_until_timestamp_seconds
+          help: Unix time after which the status is stale unless the manager renews it.
+          each:
+            type: Gauge
+            gauge: {path: [status, validUntil]}
+        - name: next_info
+          help: The next step of the plan, its cause, and whether it waits for Time, an Operator, a Repair or Nothing.
+          each:
+            type: Info
+            info:
+              labelsFromPath:
+                action: [status, next, action]
+                reason: [status, next, reason]
+                waiting_for: [status, next, waitingFor]
         - name: phase
           help: The phase of the plan (1 for the current phase).
           each:
@@ -43,7 +57,7 @@ spec:
             stateSet:
               labelName: phase
               path: [status, phase]
-              list: [Observing, Rotating, Settling, RewriteSafe, AwaitingReview, Approved, Applying, Retired, Degraded]
+              list: [Observing, Rotating, Settling, Rewriting, Retiring, Steady, Degraded]
         - name: condition
           help: The conditions of the plan (1 for each condition's current status).
           each:
@@ -84,11 +98,11 @@ spec:
           each:
             type: Gauge
             gauge: {path: [spec, retirement, beforeVersion]}
-        - name: retirement_nodes_planned
-          help: Number of nodes that have a retirement plan or have applied it.
+        - name: safe_min_decryption_version
+          help: The highest min_decryption_version that is safe for the current nodes. Absent unless MinimumSafe is True.
           each:
             type: Gauge
-            gauge: {path: [status, retirement, nodesPlanned]}
+            gauge: {path: [status, safeMinDecryptionVersion]}
         - name: retirement_nodes_applied
           help: Number of nodes that have applied the retirement.
           each:

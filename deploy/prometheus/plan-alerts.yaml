@@ -17,45 +17,78 @@
 groups:
   - name: openbao-kms-plans
     rules:
-      # An invalidated approval has a separate alert. The manager reconciles within seconds of a
-      # change, so 2m excludes transient states.
-      - alert: OpenBaoKMSPlanDegraded
+      # The manager reconciles within seconds of a change, so 2m excludes transient states.
+      - alert: OpenBaoKMSPlanStalled
         expr: >-
           max by (cluster, plan, reason) (
-            last_over_time(baokms_plan_condition{condition="Degraded",status="True",reason!="PlanChanged"}[1m30s])
+            last_over_time(baokms_plan_condition{condition="Stalled",status="True"}[1m30s])
           ) == 1
         for: 2m
         labels:
           severity: warning
         annotations:
           summary: >-
-            plan {{ $labels.plan }}{{ with $labels.cluster }} of cluster {{ . }}{{ end }}: node reports conflict with the plan,
-            {{ $labels.reason }}
+            plan {{ $labels.plan }}{{ with $labels.cluster }} of cluster {{ . }}{{ end }}:
+            stalled with reason {{ $labels.reason }}
           description: >-
-            The nodes have diverged, a node outside the plan uses this provider, a node has regressed to an older key,
-            or versions were retired without approval. Do not rewrite data or retire versions until you know the cause.
-            Run `bao-kms-manager plan show {{ $labels.plan }}`; the Degraded condition lists the nodes and the next
-            step.
-          runbook_url: https://github.com/baokms/baokms/blob/main/docs/manager.md#reasons-of-a-plans-conditions
+            Run `kubectl baokms status {{ $labels.plan }}` to see the cause and the next step. A node is unhealthy or
+            conflicts with the plan, a rewrite failed, or an approval lapsed. Do not retire versions or raise
+            min_decryption_version until you know the cause.
+          runbook_url: https://github.com/baokms/baokms/blob/main/docs/manager.md#plan-reasons
 
-      # The retirement changed after it was approved. 2m excludes transient states.
-      - alert: OpenBaoKMSApprovalInvalidated
+      # An automatic rotation can need a manual step while nobody is watching. 4h allows for a
+      # planned retirement. Optional steps never alert.
+      - alert: OpenBaoKMSPlanWaitingForOperator
         expr: >-
-          max by (cluster, plan) (
-            last_over_time(baokms_plan_condition{condition="RetirementApproved",status="False",reason="PlanChanged"}[1m30s])
-          ) == 1
-        for: 2m
+          max by (cluster, plan, action) (last_over_time(baokms_plan_next_info{waiting_for="Operator"}[1m30s]))
+        for: 4h
         labels:
           severity: warning
         annotations:
           summary: >-
-            plan {{ $labels.plan }}{{ with $labels.cluster }} of cluster {{ . }}{{ end }}: the approval is no longer valid
+            plan {{ $labels.plan }}{{ with $labels.cluster }} of cluster {{ . }}{{ end }}:
+            waiting for the manual step {{ $labels.action }}
           description: >-
-            A node's retirement plan, the set of nodes, the evidence or OpenBao's min_encryption_version changed after
-            approval. Do not apply the retirement on any node. Run `bao-kms-manager plan show {{ $labels.plan }}` to see
-            the changed nodes and the next step. After finding the cause, review again and commit the new digest, or
-            remove the approval.
-          runbook_url: https://github.com/baokms/baokms/blob/main/docs/manager.md#approval-in-git
+            Run `kubectl baokms status {{ $labels.plan }}` and perform the next step. The rotation or retirement
+            cannot finish without it.
+          runbook_url: https://github.com/baokms/baokms/blob/main/docs/manager.md#check-the-status
+
+      # A rotation takes about 10m plus the rewrite. Increase `for` if you use a long
+      # spec.settleTime.
+      - alert: OpenBaoKMSPlanSlow
+        expr: >-
+          max by (cluster, plan) (last_over_time(baokms_plan_next_info{waiting_for="Time"}[1m30s]))
+        for: 2h
+        labels:
+          severity: warning
+        annotations:
+          summary: >-
+            plan {{ $labels.plan }}{{ with $labels.cluster }} of cluster {{ . }}{{ end }}:
+            in progress for longer than expected
+          description: >-
+            Run `kubectl baokms status {{ $labels.plan }}` to see what the plan is waiting for. Late reports restart
+            the settle time, and an unavailable webhook can block a rewrite.
+          runbook_url: https://github.com/baokms/baokms/blob/main/docs/manager.md#troubleshooting
+
+      # The other plan alerts rely on a current status. This one needs no metrics from the manager.
+      # 10m allows for a rollout.
+      - alert: OpenBaoKMSPlanStatusStale
+        expr: >-
+          max by (cluster, plan) (last_over_time(baokms_plan_valid_until_timestamp_seconds[1m30s])) < time()
+          or
+          max by (cluster, plan) (last_over_time(baokms_plan_observed_generation[1m30s]))
+            < max by (cluster, plan) (last_over_time(baokms_plan_generation[1m30s]))
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: >-
+            plan {{ $labels.plan }}{{ with $labels.cluster }} of cluster {{ . }}{{ end }}:
+            the status is stale
+          description: >-
+            The status has expired or describes an earlier spec, so do not act on it. Run `kubectl -n baokms-system
+            get pods,lease` and check the lease holder's log.
+          runbook_url: https://github.com/baokms/baokms/blob/main/docs/manager.md#component-failures
 
       # The reporter writes at least every 2m while the provider responds, and a report is valid for
       # 3m by default. 10m allows for a restart or drain. The value is a duration, so `for` is
@@ -73,7 +106,7 @@ groups:
             Plans that include this node cannot converge. Run `kubectl get knr {{ $labels.report }} -o yaml`. If the
             ProviderReachable condition is False, its message gives the cause; otherwise, check the node's reporter pod.
             If the node was removed, delete its KMSNodeReport.
-          runbook_url: https://github.com/baokms/baokms/blob/main/docs/manager.md#reasons-of-a-report
+          runbook_url: https://github.com/baokms/baokms/blob/main/docs/manager.md#report-reasons
 
       # A new plan can list a node before its reporter starts, so allow 15m. The join includes the
       # provider because nodes of different control planes can share a name in a management cluster.
@@ -111,7 +144,7 @@ groups:
             Plan statuses are no longer updated. Encryption and the provider's commands do not depend on the manager.
             Run `kubectl -n baokms-system get pods,lease` and check the lease holder's log. If the manager is running,
             check that Prometheus scrapes it with a token that can get /metrics.
-          runbook_url: https://github.com/baokms/baokms/blob/main/docs/manager.md#the-manager-is-gone
+          runbook_url: https://github.com/baokms/baokms/blob/main/docs/manager.md#component-failures
 
       # Write conflicts are retried immediately and are not counted as errors. Other retries back
       # off to at most 1m, so a persistent failure appears in every 3m window. 10m allows for an API

@@ -1,7 +1,7 @@
 # promtool test rules plan-alerts_test.yaml
 #
 # Samples are 30s apart. Each alert has a firing and a non-firing case. Routine events must not
-# alert: a rollout, a missed scrape or a plan that is awaiting review.
+# alert: a rollout, a missed scrape or a plan with an optional next step.
 rule_files:
   - plan-alerts.yaml
 evaluation_interval: 30s
@@ -13,10 +13,9 @@ tests:
       - {series: 'baokms_plan_info{job="ksm",cluster="a",instance="k1",plan="p",provider="x"}', values: '1x60 stale'}
       - {series: 'baokms_plan_info{job="ksm",cluster="a",instance="k2",plan="p",provider="x"}', values: '_x62 1x58'}
       - {series: 'baokms_plan_info{job="ksm",cluster="b",instance="k1",plan="p",provider="x"}', values: '1x120'}
-      - {series: 'baokms_plan_condition{job="ksm",cluster="a",instance="k1",plan="p",condition="Degraded",status="True",reason="Consistent"}', values: '0x60 stale'}
-      - {series: 'baokms_plan_condition{job="ksm",cluster="a",instance="k1",plan="p",condition="Degraded",status="False",reason="Consistent"}', values: '1x60 stale'}
-      # A plan that is awaiting review does not alert.
-      - {series: 'baokms_plan_condition{job="ksm",cluster="b",instance="k1",plan="p",condition="RetirementApproved",status="False",reason="NotApproved"}', values: '1x120'}
+      - {series: 'baokms_plan_condition{job="ksm",cluster="a",instance="k1",plan="p",condition="Stalled",status="True",reason="Consistent"}', values: '0x60 stale'}
+      - {series: 'baokms_plan_condition{job="ksm",cluster="a",instance="k1",plan="p",condition="Stalled",status="False",reason="Consistent"}', values: '1x60 stale'}
+      - {series: 'baokms_plan_next_info{job="ksm",cluster="b",instance="k1",plan="p",action="PlanRetirement",waiting_for="Nothing"}', values: '1x120'}
       - {series: 'baokms_plan_node_ready{job="ksm",cluster="a",instance="k1",plan="p",node="cp-1"}', values: '1x60 stale'}
       - {series: 'baokms_plan_node_ready{job="ksm",cluster="a",instance="k2",plan="p",node="cp-1"}', values: '_x62 1x58'}
       # Both clusters have a node named cp-1, and both reports stay fresh.
@@ -35,32 +34,56 @@ tests:
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 31m, exp_samples: []}
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 60m, exp_samples: []}
 
-  - name: transient and persistent degradation, with a missed scrape
+  - name: transient and persistent stalls, with a missed scrape
     interval: 30s
     input_series:
-      - {series: 'baokms_plan_condition{job="ksm",instance="k",plan="transient",condition="Degraded",status="True",reason="NodesDiverged"}', values: '0x5 1x1 0x20'}
-      - {series: 'baokms_plan_condition{job="ksm",instance="k",plan="persistent",condition="Degraded",status="True",reason="NodesDiverged"}', values: '0x5 1 1 _ 1x20'}
+      - {series: 'baokms_plan_condition{job="ksm",instance="k",plan="transient",condition="Stalled",status="True",reason="NodesDiverged"}', values: '0x5 1x1 0x20'}
+      - {series: 'baokms_plan_condition{job="ksm",instance="k",plan="persistent",condition="Stalled",status="True",reason="NodesDiverged"}', values: '0x5 1 1 _ 1x20'}
     promql_expr_test:
-      - expr: ALERTS{alertname="OpenBaoKMSPlanDegraded",alertstate="firing"}
+      - expr: ALERTS{alertname="OpenBaoKMSPlanStalled",alertstate="firing"}
         eval_time: 4m30s
         exp_samples: []
-      - expr: ALERTS{alertname="OpenBaoKMSPlanDegraded",alertstate="firing"}
+      - expr: ALERTS{alertname="OpenBaoKMSPlanStalled",alertstate="firing"}
         eval_time: 5m
         exp_samples:
-          - {labels: 'ALERTS{alertname="OpenBaoKMSPlanDegraded",alertstate="firing",plan="persistent",reason="NodesDiverged",severity="warning"}', value: 1}
+          - {labels: 'ALERTS{alertname="OpenBaoKMSPlanStalled",alertstate="firing",plan="persistent",reason="NodesDiverged",severity="warning"}', value: 1}
 
-  - name: an invalidated approval degrades the plan but fires only one alert
+  - name: waiting for time, for an operator and for an optional step
     interval: 30s
     input_series:
-      - {series: 'baokms_plan_condition{job="ksm",cluster="a",instance="k",plan="p",condition="RetirementApproved",status="False",reason="PlanChanged"}', values: '_x5 1x20'}
-      - {series: 'baokms_plan_condition{job="ksm",cluster="a",instance="k",plan="p",condition="RetirementApproved",status="True",reason="Approved"}', values: '1x4 stale'}
-      - {series: 'baokms_plan_condition{job="ksm",cluster="a",instance="k",plan="p",condition="Degraded",status="True",reason="PlanChanged"}', values: '_x5 1x20'}
+      - {series: 'baokms_plan_next_info{plan="optional",action="PlanRetirement",waiting_for="Nothing"}', values: '1x500'}
+      - {series: 'baokms_plan_next_info{plan="manual",action="Rewrite",waiting_for="Operator"}', values: '1x500'}
+      - {series: 'baokms_plan_next_info{plan="routine",action="Wait",reason="Settling",waiting_for="Time"}', values: '1x20 stale'}
+      # A change of the reason does not reset the timer.
+      - {series: 'baokms_plan_next_info{plan="slow",action="Wait",reason="Settling",waiting_for="Time"}', values: '1x99 stale'}
+      - {series: 'baokms_plan_next_info{plan="slow",action="Wait",reason="Rewriting",waiting_for="Time"}', values: '_x100 1x200 stale'}
     promql_expr_test:
-      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 4m, exp_samples: []}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 1h59m, exp_samples: []}
       - expr: ALERTS{alertstate="firing"}
-        eval_time: 5m
+        eval_time: 2h
         exp_samples:
-          - {labels: 'ALERTS{alertname="OpenBaoKMSApprovalInvalidated",alertstate="firing",cluster="a",plan="p",severity="warning"}', value: 1}
+          - {labels: 'ALERTS{alertname="OpenBaoKMSPlanSlow",alertstate="firing",plan="slow",severity="warning"}', value: 1}
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 4h
+        exp_samples:
+          - {labels: 'ALERTS{alertname="OpenBaoKMSPlanWaitingForOperator",alertstate="firing",action="Rewrite",plan="manual",severity="warning"}', value: 1}
+
+  - name: renewed, expired and unreconciled statuses
+    interval: 30s
+    input_series:
+      - {series: 'baokms_plan_valid_until_timestamp_seconds{plan="renewed"}', values: '120+30x40'}
+      - {series: 'baokms_plan_generation{plan="renewed"}', values: '2x40'}
+      - {series: 'baokms_plan_observed_generation{plan="renewed"}', values: '1 2x39'}
+      - {series: 'baokms_plan_valid_until_timestamp_seconds{plan="expired"}', values: '120x40'}
+      - {series: 'baokms_plan_generation{plan="new"}', values: '1x40'}
+      - {series: 'baokms_plan_observed_generation{plan="new"}', values: '-1x40'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 9m, exp_samples: []}
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 13m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="OpenBaoKMSPlanStatusStale",alertstate="firing",plan="expired",severity="warning"}', value: 1}
+          - {labels: 'ALERTS{alertname="OpenBaoKMSPlanStatusStale",alertstate="firing",plan="new",severity="warning"}', value: 1}
 
   - name: stale and missing node reports
     interval: 30s
@@ -93,7 +116,7 @@ tests:
                 Plans that include this node cannot converge. Run `kubectl get knr x.cp-1 -o yaml`. If the
                 ProviderReachable condition is False, its message gives the cause; otherwise, check the node's reporter
                 pod. If the node was removed, delete its KMSNodeReport.
-              runbook_url: https://github.com/baokms/baokms/blob/main/docs/manager.md#reasons-of-a-report
+              runbook_url: https://github.com/baokms/baokms/blob/main/docs/manager.md#report-reasons
 
   - name: two control planes with identical node names in one management cluster
     interval: 30s
@@ -133,7 +156,7 @@ tests:
                 Plan statuses are no longer updated. Encryption and the provider's commands do not depend on the
                 manager. Run `kubectl -n baokms-system get pods,lease` and check the lease holder's log. If the manager
                 is running, check that Prometheus scrapes it with a token that can get /metrics.
-              runbook_url: https://github.com/baokms/baokms/blob/main/docs/manager.md#the-manager-is-gone
+              runbook_url: https://github.com/baokms/baokms/blob/main/docs/manager.md#component-failures
 
   - name: status updates fail persistently
     interval: 30s

@@ -1,4 +1,4 @@
-// Package argocd tests the Argo CD and Flux health checks in deploy/argocd against statuses
+// Package argocd tests kstatus and the Argo CD health checks in deploy/argocd against statuses
 // computed by package assess. The scripts run in the same Lua interpreter that Argo CD uses.
 package argocd
 
@@ -23,7 +23,8 @@ import (
 
 var (
 	argoCDDir = filepath.Join("..", "..", "..", "deploy", "argocd")
-	startTime = time.Date(2026, 11, 30, 6, 0, 0, 0, time.UTC)
+	// The plan script reads the real clock, so the simulated statuses must not have expired.
+	startTime = time.Now().Add(time.Hour).Truncate(time.Second)
 )
 
 const (
@@ -45,7 +46,7 @@ func checkHealth(t *testing.T, name string, got health, wantStatus string) {
 }
 
 // runHealthCheck runs a script as Argo CD does, with the object in the global obj and only the base
-// and table libraries loaded.
+// and table libraries loaded. The os library is available only through require.
 func runHealthCheck(t *testing.T, script string, object any) health {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(argoCDDir, script))
@@ -54,11 +55,11 @@ func runHealthCheck(t *testing.T, script string, object any) health {
 	}
 	state := lua.NewState(lua.Options{SkipOpenLibs: true})
 	defer state.Close()
-	for name, open := range map[string]lua.LGFunction{lua.BaseLibName: lua.OpenBase, lua.TabLibName: lua.OpenTable} {
+	for _, open := range []lua.LGFunction{lua.OpenPackage, lua.OpenBase, lua.OpenTable, lua.OpenOs} {
 		state.Push(state.NewFunction(open))
-		state.Push(lua.LString(name))
-		state.Call(1, 0)
+		state.Call(0, 0)
 	}
+	state.SetGlobal(lua.OsLibName, lua.LNil)
 	state.SetGlobal("obj", toLuaValue(state, toJSONValue(t, object)))
 	if err := state.DoString(string(text)); err != nil {
 		t.Fatalf("%s: %v", script, err)
@@ -109,26 +110,32 @@ func toLuaValue(state *lua.LState, v any) lua.LValue {
 	return lua.LNil
 }
 
-// The health message must include the Ready condition's message, which gives the next step.
-func TestPlanHealthInEveryPhase(t *testing.T) {
-	want := map[v1alpha1.Phase]string{
-		v1alpha1.Observing: "Progressing", v1alpha1.Rotating: "Progressing", v1alpha1.Settling: "Progressing",
-		v1alpha1.RewriteSafe: "Healthy", v1alpha1.AwaitingReview: "Healthy", v1alpha1.Approved: "Healthy",
-		v1alpha1.Applying: "Healthy", v1alpha1.Retired: "Healthy", v1alpha1.Degraded: "Degraded",
+// The table in the README is the specification for the conditions, Argo CD and kstatus.
+func TestPlanHealthInEveryStage(t *testing.T) {
+	readme, err := os.ReadFile(filepath.Join(argoCDDir, "README.md"))
+	if err != nil {
+		t.Fatal(err)
 	}
-	seen := map[v1alpha1.Phase]bool{}
+	rows := map[string]bool{}
 	for _, stage := range plantest.Stages(t, startTime) {
-		seen[stage.Phase] = true
-		got := runHealthCheck(t, planScript, stage.Plan)
-		ready := meta.FindStatusCondition(stage.Plan.Status.Conditions, v1alpha1.ConditionReady)
-		if expected := (health{want[stage.Phase], string(stage.Phase) + ": " + ready.Message}); got != expected {
-			t.Errorf("%s: %+v, want %+v", stage.Name, got, expected)
+		cells := []string{string(stage.WaitingFor)}
+		for _, condition := range []string{v1alpha1.ConditionReady, v1alpha1.ConditionReconciling, v1alpha1.ConditionStalled} {
+			if meta.IsStatusConditionTrue(stage.Plan.Status.Conditions, condition) {
+				cells = append(cells, condition)
+			}
+		}
+		argoCD := runHealthCheck(t, planScript, stage.Plan)
+		row := "| " + strings.Join(append(cells, argoCD.Status, computeKstatus(t, stage.Plan).Status.String()), " | ") + " |"
+		rows[row] = true
+		if !strings.Contains(string(readme), row) {
+			t.Errorf("%s: the README has no row %q", stage.Name, row)
+		}
+		if argoCD.Message != stage.Plan.Status.Next.Message {
+			t.Errorf("%s: Argo CD shows %q, want the next step", stage.Name, argoCD.Message)
 		}
 	}
-	for phase := range want {
-		if !seen[phase] {
-			t.Errorf("no stage covers phase %s", phase)
-		}
+	if len(rows) != 4 {
+		t.Errorf("the stages cover %v, want all 4 rows", rows)
 	}
 }
 
@@ -144,10 +151,10 @@ func TestPlanHealthWithIncompleteStatus(t *testing.T) {
 	}{
 		{"no status", func(p *v1alpha1.KMSRotationPlan) { p.Status = v1alpha1.KMSRotationPlanStatus{} }, "Progressing"},
 		{"outdated status", func(p *v1alpha1.KMSRotationPlan) { p.Generation++ }, "Progressing"},
-		{"outdated Degraded status", func(p *v1alpha1.KMSRotationPlan) { p.Generation++; p.Status.Phase = v1alpha1.Degraded },
+		{"outdated failure", func(p *v1alpha1.KMSRotationPlan) { p.Generation++; p.Status.Next.WaitingFor = v1alpha1.WaitingForRepair },
 			"Progressing"},
-		{"no conditions", func(p *v1alpha1.KMSRotationPlan) { p.Status.Conditions = nil }, "Healthy"},
-		{"unknown phase", func(p *v1alpha1.KMSRotationPlan) { p.Status.Phase = "FuturePhase" }, "Unknown"},
+		{"expired status", func(p *v1alpha1.KMSRotationPlan) { p.Status.ValidUntil.Time = time.Now().Add(-time.Minute) }, "Degraded"},
+		{"unknown state", func(p *v1alpha1.KMSRotationPlan) { p.Status.Next.WaitingFor = "FutureValue" }, "Unknown"},
 	}
 	for _, c := range cases {
 		plan := retired()
@@ -231,30 +238,6 @@ func TestConfigMapMatchesScripts(t *testing.T) {
 		}
 		if patch.Data["resource.customizations.health.kms.baokms.io_"+kind] != string(script) {
 			t.Errorf("the ConfigMap's script for %s differs from %s", kind, file)
-		}
-	}
-}
-
-func TestREADMEDocumentsHealthOfEveryPhase(t *testing.T) {
-	text, err := os.ReadFile(filepath.Join(argoCDDir, "README.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	documented := map[string]string{}
-	for line := range strings.Lines(string(text)) {
-		if cells := strings.Split(line, "|"); len(cells) == 5 {
-			for phase := range strings.SplitSeq(cells[1], ",") {
-				documented[strings.TrimSpace(phase)] = strings.TrimSpace(cells[2])
-			}
-		}
-	}
-	stages := plantest.Stages(t, startTime)
-	plan := stages[len(stages)-1].Plan
-	for _, phase := range []v1alpha1.Phase{v1alpha1.Observing, v1alpha1.Rotating, v1alpha1.Settling, v1alpha1.RewriteSafe,
-		v1alpha1.AwaitingReview, v1alpha1.Approved, v1alpha1.Applying, v1alpha1.Retired, v1alpha1.Degraded} {
-		plan.Status.Phase = phase
-		if got := runHealthCheck(t, planScript, plan).Status; got != documented[string(phase)] {
-			t.Errorf("phase %s: health = %s, but the README lists %q", phase, got, documented[string(phase)])
 		}
 	}
 }
