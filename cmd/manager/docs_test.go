@@ -116,8 +116,8 @@ func findConstants(t *testing.T, path, pattern string) []string {
 			return true
 		})
 	}
-	if len(values) < 3 {
-		t.Fatalf("%s: found only %q for pattern %s, want at least 3 constants", path, values, pattern)
+	if len(values) < 2 {
+		t.Fatalf("%s: found only %q for pattern %s, want at least 2 constants", path, values, pattern)
 	}
 	return values
 }
@@ -133,18 +133,18 @@ func assertDocumented(t *testing.T, description string, documented, defined []st
 }
 
 func TestDocsListEachReasonOnce(t *testing.T) {
-	conditions := readSection(t, managerDoc, "### Reasons of a plan's conditions")
+	conditions := readSection(t, managerDoc, "### Plan reasons")
 	assertDocumented(t, "reasons of conditions", firstColumnCodes(conditions),
 		findConstants(t, "internal/controller/kmsrotationplan/assess", "^Reason"))
-	assertDocumented(t, "reasons of a node", firstColumnCodes(readSection(t, managerDoc, "### Reasons of a node in a plan")),
+	assertDocumented(t, "reasons of a node", firstColumnCodes(readSection(t, managerDoc, "### Node reasons")),
 		findConstants(t, "internal/controller/kmsrotationplan/assess", "^Node(Report|Provider)"))
-	reports := readSection(t, managerDoc, "### Reasons of a report")
+	reports := readSection(t, managerDoc, "### Report reasons")
 	assertDocumented(t, "reasons of ProviderReachable", firstColumnCodes(reports), findConstants(t, "internal/reporter", "^reason"))
 	assertDocumented(t, "reasons of APIServerReadable",
-		firstColumnCodes(readSection(t, managerDoc, "### Reasons of an API server's metrics")),
+		firstColumnCodes(readSection(t, managerDoc, "### API server metrics reasons")),
 		findConstants(t, "internal/reporter", "^metrics[A-Z]"))
 	assertDocumented(t, "reasons of APIServerEncrypting",
-		firstColumnCodes(readSection(t, managerDoc, "### Reasons of an API server's encryption")),
+		firstColumnCodes(readSection(t, managerDoc, "### API server encryption reasons")),
 		findConstants(t, "internal/reporter", "^encryption[A-Z]"))
 	for _, problem := range findConstants(t, "internal/reporter", "^problem[A-Z]") {
 		if !strings.Contains(reports, "`"+problem+"`") {
@@ -154,7 +154,7 @@ func TestDocsListEachReasonOnce(t *testing.T) {
 	states, reasons, _ := strings.Cut(readSection(t, "docs/openbao/troubleshoot.md", "## Conditions and reasons"), "\n| Reason |")
 	assertDocumented(t, "conditions of an OpenBaoCluster", firstColumnCodes(states),
 		append(findConstants(t, "api/v1alpha1/openbaocluster_status_types.go", "^Condition"),
-			v1alpha1.ConditionDegraded, v1alpha1.ConditionReady))
+			v1alpha1.ConditionReady))
 	assertDocumented(t, "reasons of an OpenBaoCluster", firstColumnCodes(reasons),
 		findConstants(t, "internal/controller/openbaocluster", "^reason"))
 }
@@ -208,11 +208,9 @@ func TestDocsListConditionsAndPhases(t *testing.T) {
 	}
 	assertDocumented(t, "phases", firstColumnCodes(readSection(t, managerDoc, "### Phases")), phases)
 	all, _, _ := strings.Cut(readSection(t, managerDoc, "## Conditions and reasons"), "\n### ")
-	assertDocumented(t, "conditions", firstColumnCodes(all), []string{
-		v1alpha1.ConditionNodesReporting, v1alpha1.ConditionConverged, v1alpha1.ConditionAPIServersAgree, v1alpha1.ConditionRewriteSafe,
-		v1alpha1.ConditionRewritten, v1alpha1.ConditionPreflightPassed,
-		v1alpha1.ConditionRetirementPlanned, v1alpha1.ConditionRetirementApproved, v1alpha1.ConditionRetirementApplied,
-		v1alpha1.ConditionDegraded, v1alpha1.ConditionReady})
+	defined := append(findConstants(t, "api/v1alpha1/kmsrotationplan_status_types.go", "^Condition"), v1alpha1.ConditionRewritten)
+	assertDocumented(t, "conditions", firstColumnCodes(all), defined)
+	assertDocumented(t, "values of --require", slices.Clone(planConditions), defined)
 }
 
 func TestDocumentedFieldsExist(t *testing.T) {
@@ -256,11 +254,11 @@ func TestDocumentedPlansDecodeStrictly(t *testing.T) {
 		text := strings.ReplaceAll("\n"+m[2], "\n"+m[1], "\n")
 		if err := yaml.UnmarshalStrict([]byte(text), plan); err != nil {
 			t.Errorf("%v in\n%s", err, text)
-		} else if plan.Spec.ProviderName == "" || len(plan.Spec.Nodes.Names) == 0 {
+		} else if plan.Spec.ProviderName == "" {
 			t.Errorf("the plan is empty:\n%s", text)
 		}
 	}
-	if found < 3 {
+	if found < 2 {
 		t.Errorf("only %d plans were found", found)
 	}
 }

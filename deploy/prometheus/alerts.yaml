@@ -250,7 +250,7 @@ groups:
           description: >-
             The nodes have used different Transit versions for more than twice the duration of a rotation. Every node
             can still decrypt data written by the others, but old versions must not be retired. Run `runuser -u
-            openbao-kms -- bao-kms-provider rotation-plan` on the node with the lowest version to see why promotion is
+            openbao-kms -- bao-kms-provider verify-rotation` on the node with the lowest version to see why promotion is
             blocked. If the nodes belong to different clusters, add a `cluster` label to the targets.
           runbook_url: https://github.com/baokms/baokms/blob/main/docs/operate.md#rotation
 
@@ -290,7 +290,7 @@ groups:
             more than 15 minutes
           description: >-
             The node has not promoted a newer key version. It decrypts with both versions and still encrypts with the
-            old one. Run `runuser -u openbao-kms -- bao-kms-provider rotation-plan` on the node to see why promotion is
+            old one. Run `runuser -u openbao-kms -- bao-kms-provider verify-rotation` on the node to see why promotion is
             blocked. If it is not blocked, check for OpenBaoKMSPersistenceDegraded and for restarts, which reset the
             activation delay.
           runbook_url: https://github.com/baokms/baokms/blob/main/docs/operate.md#rotation

@@ -273,7 +273,7 @@ tests:
               description: >-
                 The nodes have used different Transit versions for more than twice the duration of a rotation. Every
                 node can still decrypt data written by the others, but old versions must not be retired. Run `runuser -u
-                openbao-kms -- bao-kms-provider rotation-plan` on the node with the lowest version to see why promotion
+                openbao-kms -- bao-kms-provider verify-rotation` on the node with the lowest version to see why promotion
                 is blocked. If the nodes belong to different clusters, add a `cluster` label to the targets.
               runbook_url: https://github.com/baokms/baokms/blob/main/docs/operate.md#rotation
 

@@ -17,8 +17,8 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/baokms/baokms/api/v1alpha1"
+	"github.com/baokms/baokms/internal/controller/kmsrotationplan/plantest"
 	"github.com/baokms/baokms/internal/testutil/goldentest"
-	"github.com/baokms/baokms/test/packaging/internal/plantest"
 )
 
 var (
@@ -151,7 +151,10 @@ func TestPlanHealthWithIncompleteStatus(t *testing.T) {
 	}{
 		{"no status", func(p *v1alpha1.KMSRotationPlan) { p.Status = v1alpha1.KMSRotationPlanStatus{} }, "Progressing"},
 		{"outdated status", func(p *v1alpha1.KMSRotationPlan) { p.Generation++ }, "Progressing"},
-		{"outdated failure", func(p *v1alpha1.KMSRotationPlan) { p.Generation++; p.Status.Next.WaitingFor = v1alpha1.WaitingForRepair },
+		{"outdated failure", func(p *v1alpha1.KMSRotationPlan) {
+			p.Generation++
+			p.Status.Next.WaitingFor = v1alpha1.WaitingForRepair
+		},
 			"Progressing"},
 		{"expired status", func(p *v1alpha1.KMSRotationPlan) { p.Status.ValidUntil.Time = time.Now().Add(-time.Minute) }, "Degraded"},
 		{"unknown state", func(p *v1alpha1.KMSRotationPlan) { p.Status.Next.WaitingFor = "FutureValue" }, "Unknown"},

@@ -10,7 +10,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/baokms/baokms/api/v1alpha1"
-	"github.com/baokms/baokms/test/packaging/internal/plantest"
+	"github.com/baokms/baokms/internal/controller/kmsrotationplan/plantest"
 )
 
 // computeKstatus returns the result of Flux's default health check (kstatus).

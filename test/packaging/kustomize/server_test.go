@@ -52,9 +52,9 @@ func checkManagerReconciles(t *testing.T, c *clustertest.Cluster) {
 	c.Kubectl(t, "apply", "-f", filepath.Join(root, "config", "samples", "plan-by-names.yaml"))
 	c.Kubectl(t, "apply", "-f", filepath.Join(root, "config", "samples", "plan-by-selector.yaml"))
 	poll.UntilSuccess(t, "the plans to be reconciled", func() error {
-		const phases = "-o=jsonpath={range .items[*]}{.metadata.name} {.status.phase} {.status.observedGeneration};{end}"
-		const want = "workload-a-2026q4 Observing 1;workload-a-2026q4-retire Observing 1;"
-		if got := c.Kubectl(t, "get", "krp", phases); got != want {
+		const reasons = "-o=jsonpath={range .items[*]}{.metadata.name} {.status.next.reason} {.status.observedGeneration};{end}"
+		const want = "workload-a NoNodes 1;workload-b ReportsMissing 1;"
+		if got := c.Kubectl(t, "get", "krp", reasons); got != want {
 			return fmt.Errorf("the plans are %q, want %q; the manager's log:\n%s", got, want, m.Logs())
 		}
 		return nil

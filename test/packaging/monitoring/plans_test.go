@@ -15,11 +15,11 @@ import (
 
 	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/api/v1alpha1"
+	"github.com/baokms/baokms/internal/controller/kmsrotationplan/plantest"
 	"github.com/baokms/baokms/internal/testutil/poll"
 	"github.com/baokms/baokms/test/framework"
 	"github.com/baokms/baokms/test/framework/testenv"
 	"github.com/baokms/baokms/test/packaging/internal/clustertest"
-	"github.com/baokms/baokms/test/packaging/internal/plantest"
 )
 
 // Prometheus scrapes kube-state-metrics and both controllers. The cluster contains a plan in every
@@ -52,6 +52,11 @@ func TestPlanAndOpenBaoMonitoring(t *testing.T) {
 	p.waitForResult(`count(baokms_plan_phase == 1) > 0`)
 	// OpenBaoKMSNodeReportMissing uses the same join.
 	p.waitForResult(`baokms_plan_node_ready{provider!=""} and on (cluster, provider, node) baokms_node_report_observed_timestamp_seconds`)
+	// The fixtures cover every kind of wait, and their statuses expired long ago.
+	p.waitForResult(`count(count by (waiting_for) (baokms_plan_next_info{waiting_for!="",action!="",reason!=""})) == 4`)
+	p.waitForResult(`baokms_plan_valid_until_timestamp_seconds > 0 < time()`)
+	// Range queries have a step of one second, so the fixtures must be visible for longer than that.
+	p.waitForResult(`baokms_plan_safe_min_decryption_version offset 2s`)
 	p.addTargets("manager", startManager(t, c))
 	p.waitForResult(`count(controller_runtime_reconcile_total{controller="plan"}) > 0`)
 	// The first reconciliation creates the series, so a nonzero rate requires another one.
@@ -156,6 +161,7 @@ func createFixtures(t *testing.T, c *clustertest.Cluster) {
 func createWithStatus(t *testing.T, c *clustertest.Cluster, o client.Object) {
 	t.Helper()
 	o.SetGeneration(0)
+	o.SetResourceVersion("")
 	status := o.DeepCopyObject().(client.Object)
 	requireNoError(t, c.Client.Create(t.Context(), o))
 	status.SetResourceVersion(o.GetResourceVersion())

@@ -93,24 +93,30 @@ func (v View) describeData() string {
 	switch rewrite := v.Status.Rewrite; {
 	case v.isTrue(v1alpha1.ConditionRewritten):
 		return "rewritten and verified by a scan"
+	case v.isTrue(v1alpha1.ConditionConverged) && isRewriteComplete(rewrite):
+		return "rewritten " + formatRelativeTime(rewrite.EndedAt.Time, v.ViewedAt.Time) + ", not yet scanned"
 	case !v.isTrue(v1alpha1.ConditionRewriteSafe):
 		return v.appendReason("not safe to rewrite", v1alpha1.ConditionRewriteSafe)
 	case rewrite == nil:
 		return v.appendReason("safe to rewrite", v1alpha1.ConditionRewritten)
-	case rewrite.EndedAt == nil || slices.ContainsFunc(rewrite.Resources, isUnfinished):
-		return v.appendReason("rewrite incomplete", v1alpha1.ConditionRewritten)
-	default:
-		return "rewritten " + formatRelativeTime(rewrite.EndedAt.Time, v.ViewedAt.Time) + ", not yet scanned"
 	}
+	return v.appendReason("rewrite incomplete", v1alpha1.ConditionRewritten)
 }
 
-func isUnfinished(r v1alpha1.ResourceRewrite) bool { return r.State != v1alpha1.MigrationSucceeded }
+func isRewriteComplete(rewrite *v1alpha1.RewriteStatus) bool {
+	isUnfinished := func(r v1alpha1.ResourceRewrite) bool { return r.State != v1alpha1.MigrationSucceeded }
+	return rewrite != nil && rewrite.EndedAt != nil && !slices.ContainsFunc(rewrite.Resources, isUnfinished)
+}
 
 func (v View) describeRetirement() string {
 	if v.Status.Retirement == nil {
 		return ""
 	}
-	return fmt.Sprintf("versions below %d: %s", v.Status.Retirement.BeforeVersion, v.Status.Summary.Retirement)
+	progress := "complete"
+	if !v.isTrue(v1alpha1.ConditionRetired) {
+		progress = v.appendReason(v.Status.Summary.Retirement, v1alpha1.ConditionRetired)
+	}
+	return fmt.Sprintf("versions below %d: %s", v.Status.Retirement.BeforeVersion, progress)
 }
 
 func (v View) describeMinimum() string {
