@@ -22,6 +22,9 @@ func manSections(cmd *cobra.Command) cli.ManSections {
 		s.ExitStatus = append(s.ExitStatus,
 			cli.ManEntry{Name: "4", Text: "a rotation has not settled, etcd has too little space, or admission changes an object"})
 	}
+	if path == "retire" {
+		s.ExitStatus = append(s.ExitStatus, cli.ManEntry{Name: "4", Text: "the versions cannot be retired, or the timeout expired"})
+	}
 	if usesCluster {
 		s.ExitStatus = append(s.ExitStatus, cli.ManEntry{Name: "5", Text: "the cluster is unreachable or rejected a request"})
 		s.Environment = append(s.Environment,

@@ -31,6 +31,7 @@ failure.`,
 		a.statusCommand(),
 		a.evidenceCommand(),
 		a.rewriteCommand(),
+		a.retireCommand(),
 		cli.NewVersionCommand(program, view.APIVersion),
 	)
 	if a.isPlugin {

@@ -295,7 +295,7 @@ groups:
             activation delay.
           runbook_url: https://github.com/baokms/baokms/blob/main/docs/operate.md#rotation
 
-      # The provider never rotates the key, and OpenBao's auto_rotate_period is disabled. 100 days
+      # The provider never rotates the key, and auto_rotate_period is off by default. 100 days
       # allows a 90-day schedule to be ten days late; adjust it to your schedule. The rule uses the
       # cluster's newest key because other alerts cover lagging nodes. The value is a duration, so
       # `for` is unnecessary.

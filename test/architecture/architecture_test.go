@@ -110,9 +110,9 @@ func TestAPIDoesNotImportInternalPackages(t *testing.T) {
 	}
 }
 
-// The provider links api/report.
-func TestReportAPIDoesNotImportKubernetes(t *testing.T) {
-	for _, p := range listPackages(t, false, "./api/report/...") {
+// The provider links these packages.
+func TestSharedAPIsDoNotImportKubernetes(t *testing.T) {
+	for _, p := range listPackages(t, false, "./api/report/...", "./api/retirement", "./internal/planfile") {
 		assertNoDependency(t, p, "k8s.io", "sigs.k8s.io")
 	}
 }

@@ -1,0 +1,127 @@
+package manager
+
+import (
+	"bytes"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/onsi/gomega"
+	"google.golang.org/grpc/codes"
+	"k8s.io/apimachinery/pkg/api/meta"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/yaml"
+
+	"github.com/baokms/baokms/api/v1alpha1"
+	"github.com/baokms/baokms/internal/controller/kmsrotationplan/assess"
+	"github.com/baokms/baokms/internal/testutil/logtest"
+	"github.com/baokms/baokms/internal/testutil/poll"
+	"github.com/baokms/baokms/test/framework"
+	"github.com/baokms/baokms/test/framework/kmstest"
+	"github.com/baokms/baokms/test/framework/testenv"
+)
+
+// retireRun is a running retire command.
+type retireRun struct {
+	cmd    *exec.Cmd
+	stdout bytes.Buffer
+	stderr logtest.Buffer
+}
+
+func startRetire(t *testing.T, args ...string) *retireRun {
+	t.Helper()
+	args = append([]string{"retire", "--backups", "CHG-1043", "--timeout", "5m"}, args...)
+	r := &retireRun{cmd: exec.CommandContext(t.Context(), testenv.Binaries(t).Manager, args...)}
+	r.cmd.Stdout, r.cmd.Stderr = &r.stdout, &r.stderr
+	kmstest.Must(t, r.cmd.Start())
+	return r
+}
+
+// requireExit also verifies that the command prints a manifest only on success.
+func (r *retireRun) requireExit(t *testing.T, code int, message string) {
+	t.Helper()
+	_ = r.cmd.Wait()
+	if got := r.cmd.ProcessState.ExitCode(); got != code || (r.stdout.Len() > 0) != (code == 0) || !strings.Contains(r.stderr.String(), message) {
+		t.Fatalf("retire exited with %d, want %d and %q:\n%s%s", got, code, message, &r.stderr, &r.stdout)
+	}
+}
+
+// startWorkloadCluster starts a node with a state file and a node in memory mode. Both report to
+// the shared API server.
+func (f *fleet) startWorkloadCluster(t *testing.T) *kmstest.Cluster {
+	t.Helper()
+	c := kmstest.NewCluster(t)
+	fields := map[string]any{"transit.keyIdScope.providerName": f.provider,
+		"status.probeInterval": "300ms", "rotation.requireStableObservationCount": 1, "rotation.activationDelay": "1ms"}
+	c.StartNode(maps.Clone(fields), "--etcd-compaction-interval=0")
+	fields["state"] = map[string]any{"mode": "memory", "retiredBefore": 1}
+	c.StartNode(fields, "--etcd-compaction-interval=0")
+	for i, name := range f.nodeNames(2) {
+		f.writeReport(name, v1alpha1.KMSNodeReportStatus{}) // adds the fleet's labels
+		runReporter(t, name, &reportSocket{path: c.Nodes[i].Provider.Files.ReportSocket}, env.api.RESTConfig())
+	}
+	return c
+}
+
+func TestRetireFromManagementCluster(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t)
+	c := f.startWorkloadCluster(t)
+	onDisk, inMemory := c.Nodes[0], c.Nodes[1]
+	onDisk.MustCreateSecret("old")
+	oldSeed := kmstest.EncryptSeed(t, onDisk.Provider)
+	c.RotateKey(2, c.Nodes...)
+	onDisk.MustCreateSecret("new")
+	plan := f.createPlan("plan", 2, nil)
+	kmstest.Must(t, env.client.Patch(t.Context(), plan, client.RawPatch("application/merge-patch+json",
+		[]byte(`{"metadata":{"annotations":{"owner":"no","argocd.argoproj.io/tracking-id":"app"}}}`))))
+	f.startManager(env.api.RESTConfig(), nil)
+	kubectl := testenv.Kubectl(t, env.api, framework.User{})
+	retire := func(etcd *framework.Etcd, flags ...string) *retireRun {
+		return startRetire(t, append([]string{plan.Name, "--kubeconfig", kubectl.Kubeconfig(), "--etcd", etcd.Endpoint()}, flags...)...)
+	}
+
+	retire(c.Etcd, "--before", "2", "--timeout", "1s").requireExit(t, 4, "--timeout")
+	c.SetMinVersion("encryption", 2)
+	retire(c.Etcd, "--before", "2").requireExit(t, 4, assess.ReasonOldVersionsInUse)
+	retire(c.Etcd, "--before", "3").requireExit(t, 4, "version 2")
+
+	kmstest.StartRewrite(t, testenv.Kubectl(t, onDisk.APIServer, framework.User{}), "secrets", "configmaps").AssertExit(t, 0)
+	run := retire(c.Etcd, "--before", "2")
+	poll.Until(t, "retire to wait for compaction", func() bool { return strings.Contains(run.stderr.String(), "compaction") })
+	kmstest.Must(t, c.Etcd.Compact(t.Context()))
+	run.requireExit(t, 0, f.nodeName(2))
+	t.Logf("%s%s", &run.stderr, &run.stdout)
+	var generated v1alpha1.KMSRotationPlan
+	kmstest.Must(t, yaml.UnmarshalStrict(run.stdout.Bytes(), &generated))
+	if want := map[string]string{"owner": "no"}; !maps.Equal(generated.Annotations, want) {
+		t.Errorf("annotations = %v, want %v", generated.Annotations, want)
+	}
+
+	file := filepath.Join(testenv.Dir(t), "plan.yaml")
+	kmstest.Must(t, os.WriteFile(file, run.stdout.Bytes(), 0o600))
+	_, err := kubectl.Run(t.Context(), "apply", "-f", filepath.Dir(file))
+	kmstest.Must(t, err)
+	f.waitForStatus(plan, func(g gomega.Gomega, s v1alpha1.KMSRotationPlanStatus) {
+		g.Expect(conditionState(s, v1alpha1.ConditionRetired)).To(gomega.Equal("False "+assess.ReasonApproved), "%v", s.Conditions)
+	})
+	configPath := inMemory.Provider.Files.Config
+	config := regexp.MustCompile(`(retiredBefore\W+)1`).ReplaceAllString(kmstest.ReadFile(t, configPath), "${1}2")
+	kmstest.Must(t, os.WriteFile(configPath, []byte(config), 0o600))
+	for _, n := range c.Nodes {
+		kmstest.Must(t, n.Provider.Stop())
+		kmstest.MustRunCommand(t, n.Provider, 0, "retire-versions", "--apply", "--plan", file, "--restart=false")
+		kmstest.Must(t, n.Provider.Start(t.Context()))
+		kmstest.WaitForReady(t, n.Provider)
+		kmstest.AssertDecrypt(t, n.Provider, oldSeed, codes.NotFound)
+	}
+	f.waitForStatus(plan, func(g gomega.Gomega, s v1alpha1.KMSRotationPlanStatus) {
+		g.Expect(meta.IsStatusConditionTrue(s.Conditions, v1alpha1.ConditionMinimumSafe)).To(gomega.BeTrue(), "%v", s.Conditions)
+	})
+	c.SetMinVersion("decryption", 2)
+	c.AssertSecretsDecryptable(c.Nodes...)
+}
