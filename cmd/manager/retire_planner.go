@@ -68,6 +68,8 @@ func (p *retirementPlanner) generatePlan(ctx context.Context) (*v1alpha1.KMSRota
 			err = p.wait(ctx, delay, "Waiting for the compaction of revisions that use the old versions. This usually takes up to ten minutes.")
 		case canRepeat && reason == assess.ReasonScanTooOld:
 			err = p.wait(ctx, delay, fmt.Sprintf("Waiting for a scan that is recent enough. %s", message))
+		case reason == assess.ReasonAfterRevisionMissing:
+			err = p.newRejection("%s To use a file instead, pass --after-revision.", message)
 		default:
 			err = p.newRejection("%s: %s", reason, message)
 		}

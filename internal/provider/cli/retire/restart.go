@@ -156,7 +156,8 @@ func (n Node) systemdActions() (stop, start func(context.Context) error) {
 			// A separate process group keeps Ctrl-C from killing "systemctl start".
 			cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 			if out, err := cmd.CombinedOutput(); err != nil {
-				return fmt.Errorf("systemctl %s %s: %w: %s", verb, unit, err, out)
+				// The error is not wrapped, so that systemctl's exit code does not become the command's.
+				return fmt.Errorf("systemctl %s %s: %s: %s", verb, unit, err.Error(), out)
 			}
 			return nil
 		}
