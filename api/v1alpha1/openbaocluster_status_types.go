@@ -4,9 +4,11 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// Condition types of an OpenBaoCluster, in addition to ConditionReady and ConditionDegraded. See
+// Condition types of an OpenBaoCluster, in addition to ConditionReady. See
 // docs/design/openbao-cluster.md.
 const (
+	// ConditionDegraded is True while the cluster has a problem that needs attention.
+	ConditionDegraded = "Degraded"
 	// ConditionTLSReady indicates that a valid serving certificate is available.
 	ConditionTLSReady = "TLSReady"
 	// ConditionSealReady indicates that the seal configuration matches the stored data and that no
