@@ -121,7 +121,7 @@ test-integration: build envtest ## Run the integration tests against OpenBao, et
 # These suites either saturate the CPU or use production timeouts, so they run alone.
 E2E_SERIAL := e2e-resilience e2e-faults e2e-node
 # These suites mostly wait for servers, so they run two at a time, longest first.
-E2E_PARALLEL := e2e-migration e2e-cluster e2e-packaging e2e-vault e2e-manager e2e-kine e2e-rewrite e2e-backup e2e-root e2e-hack e2e-fuzz
+E2E_PARALLEL := e2e-lifecycle e2e-migration e2e-cluster e2e-packaging e2e-vault e2e-manager e2e-kine e2e-rewrite e2e-backup e2e-root e2e-hack e2e-fuzz
 
 .PHONY: test-e2e
 test-e2e: build servers tools ## Run the node, resilience, fault, upgrade and packaging tests (requires root)
@@ -133,7 +133,9 @@ $(E2E_SERIAL) $(E2E_PARALLEL): export KUBEBUILDER_ASSETS := $(CURDIR)/bin/server
 $(E2E_SERIAL) e2e-kine e2e-rewrite:
 	$(GO_TEST_UNCACHED) ./test/e2e/$(@:e2e-%=%)
 e2e-cluster:
-	$(GO_TEST_UNCACHED) ./test/e2e
+	$(GO_TEST_UNCACHED) -skip '^TestLifecycle' ./test/e2e
+e2e-lifecycle:
+	$(GO_TEST_UNCACHED) -run '^TestLifecycle' ./test/e2e
 e2e-packaging:
 	cd test/packaging && $(GO_TEST_UNCACHED) -p 1 ./...
 	cd hack/release && $(GO_TEST_UNCACHED) .
@@ -179,6 +181,10 @@ fuzz: ## Run all race tests, the large model checks, and each fuzz target for FU
 .PHONY: bench-openbao
 bench-openbao: manager servers ## Measure the OpenBaoCluster controller's memory with 50 clusters (Linux)
 	KUBEBUILDER_ASSETS=$(CURDIR)/bin/servers go test -tags e2e -run '^$$' -bench OpenBaoControllerMemory -benchtime 50x ./test/integration/manager
+
+.PHONY: bench-plans
+bench-plans: manager envtest ## Measure the manager's CPU and memory with 300 plans and 900 reports (Linux)
+	$(GO_TEST) -tags e2e -run '^$$' -bench PlanController -benchtime 300x ./test/integration/manager
 
 .PHONY: bench
 bench: build envtest ## Compare the provider with direct Transit requests (BESIDE=FILE adds a second binary)

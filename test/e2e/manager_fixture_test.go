@@ -56,6 +56,8 @@ type fixtureOptions struct {
 	flags []string
 	// release defaults to the repository root.
 	release string
+	// startAPIServer, if set, replaces the default way to start the API server of a node.
+	startAPIServer func(f *managerFixture, node int)
 }
 
 // nodeName returns the name of the node with zero-based index i.
@@ -80,8 +82,12 @@ func newManagerFixture(t *testing.T, o fixtureOptions) *managerFixture {
 		}
 		kmstest.WaitForActiveVersion(t, f.apiNode.Provider, 2)
 	}
-	// Without a grace period, the API server waits a minute for open watches during shutdown.
-	f.apiNode.StartAPIServer(append(o.flags, "--shutdown-watch-termination-grace-period=1s")...)
+	if o.startAPIServer != nil {
+		o.startAPIServer(f, 0)
+	} else {
+		// Without a grace period, the API server waits a minute for open watches during shutdown.
+		f.apiNode.StartAPIServer(append(o.flags, "--shutdown-watch-termination-grace-period=1s")...)
+	}
 	f.kubectl = testenv.Kubectl(t, f.apiNode.APIServer, framework.User{})
 	scheme := runtime.NewScheme()
 	if err := v1alpha1.AddToScheme(scheme); err != nil {
@@ -136,12 +142,7 @@ func (f *managerFixture) installManifests() {
 	f.runKubectl("apply", "--server-side", "-k", f.manifestDir("default"))
 	f.waitForCRDs()
 	for i := range f.Nodes {
-		node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{
-			Name: nodeName(i), Labels: map[string]string{"node-role.kubernetes.io/control-plane": ""},
-		}}
-		if _, err := f.apiNode.Client().CoreV1().Nodes().Create(f.t.Context(), node, metav1.CreateOptions{}); !apierrors.IsAlreadyExists(err) {
-			must(f.t, err)
-		}
+		f.createNodeObject(i)
 	}
 	config := rest.AnonymousClientConfig(f.apiNode.APIServer.RESTConfig())
 	config.BearerToken = f.createToken(reporterAccount, nil)
@@ -156,6 +157,17 @@ func (f *managerFixture) installManifests() {
 		}
 		return nil
 	})
+}
+
+// createNodeObject creates the Node of node i unless it exists.
+func (f *managerFixture) createNodeObject(i int) {
+	f.t.Helper()
+	node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{
+		Name: nodeName(i), Labels: map[string]string{"node-role.kubernetes.io/control-plane": ""},
+	}}
+	if _, err := f.apiNode.Client().CoreV1().Nodes().Create(f.t.Context(), node, metav1.CreateOptions{}); !apierrors.IsAlreadyExists(err) {
+		must(f.t, err)
+	}
 }
 
 // waitForCRDs waits until the report and plan CRDs are established.
@@ -185,10 +197,10 @@ func (f *managerFixture) writeKubeconfig(token string) string {
 }
 
 // startManager starts the manager with the RBAC permissions of its service account.
-func (f *managerFixture) startManager() {
+func (f *managerFixture) startManager(args ...string) {
 	f.t.Helper()
 	f.manager = testenv.Manager(f.t, framework.ManagerOptions{
-		Binary: f.binaryPath("bao-kms-manager"), Kubeconfig: f.writeKubeconfig(f.createToken(managerAccount, nil)),
+		Binary: f.binaryPath("bao-kms-manager"), Kubeconfig: f.writeKubeconfig(f.createToken(managerAccount, nil)), Args: args,
 	})
 }
 
@@ -215,22 +227,6 @@ func (f *managerFixture) startReporter(i int, o framework.ReporterOptions) {
 	f.reporters[name] = testenv.Reporter(f.t, o)
 }
 
-// restartAPIServer pauses the load and restarts the API server, so that it uses the active key
-// immediately instead of within a minute. If the manager lost its lease and exited, it is restarted
-// as the kubelet would do.
-func (f *managerFixture) restartAPIServer() {
-	f.t.Helper()
-	start := time.Now()
-	f.load.whilePaused(func() { must(f.t, f.apiNode.APIServer.Restart(f.t.Context())) })
-	f.t.Logf("the API server restarted in %v", time.Since(start).Round(time.Millisecond))
-	if code, exited := f.manager.ExitCode(); exited {
-		f.t.Logf("the manager exited with code %d during the API server restart; restarting it", code)
-		if err := f.manager.Start(f.t.Context()); err != nil {
-			f.t.Fatal(err)
-		}
-	}
-}
-
 // runManagerCommand runs a bao-kms-manager subcommand and returns its stdout.
 func (f *managerFixture) runManagerCommand(args ...string) string {
 	f.t.Helper()
@@ -243,31 +239,8 @@ func (f *managerFixture) runManagerCommand(args ...string) string {
 	return string(out)
 }
 
-// scanEtcd returns a current scan in the format of spec.retirement.evidence.scans.
-func (f *managerFixture) scanEtcd() string {
-	f.t.Helper()
-	return f.runManagerCommand("evidence", f.Etcd.Endpoint(), "--output", "evidence")
-}
-
 // getReport returns the KMSNodeReport of a node.
 func (f *managerFixture) getReport(node string) (*v1alpha1.KMSNodeReport, error) {
 	name, o := v1alpha1.KMSNodeReportSpec{ProviderName: framework.ProviderName, NodeName: node}.ReportName(), &v1alpha1.KMSNodeReport{}
 	return o, f.client.Get(f.t.Context(), client.ObjectKey{Name: name}, o)
-}
-
-// waitForProviderReachable waits until the node's ProviderReachable condition has the given status.
-func (f *managerFixture) waitForProviderReachable(node string, want metav1.ConditionStatus) {
-	f.t.Helper()
-	poll.UntilSuccess(f.t, fmt.Sprintf("ProviderReachable on %s to become %s", node, want), func() error {
-		o, err := f.getReport(node)
-		if err != nil {
-			return err
-		}
-		for _, c := range o.Status.Conditions {
-			if c.Type == v1alpha1.ConditionProviderReachable && c.Status == want {
-				return nil
-			}
-		}
-		return fmt.Errorf("conditions are %+v", o.Status.Conditions)
-	})
 }

@@ -79,7 +79,7 @@ func TestManagerRemoval(t *testing.T) {
 	f.startReporters(interval)
 	manifest := planManifest{maxAge: "45s"}
 	s.applyPlan(manifest)
-	s.waitForStage(stage{"converged", v1alpha1.RewriteSafe, conditions{"Ready": isTrue("RewriteSafe"), "RewriteSafe": isTrue("Settled")}})
+	s.waitForStage(stage{"converged", v1alpha1.Steady, conditions{"Ready": isTrue("Steady"), "RewriteSafe": isTrue("Settled")}})
 
 	// Deleting the CRDs also deletes all plans and reports.
 	f.manager.Kill()
@@ -89,8 +89,8 @@ func TestManagerRemoval(t *testing.T) {
 	// Each reporter logs the failure once and retries periodically.
 	poll.UntilSuccess(t, "the reporters to detect the missing CRDs", func() error {
 		for name, r := range f.reporters {
-			if log := kmstest.ReadFile(t, r.Log); !strings.Contains(log, "report.write_failed") || !strings.Contains(log, "plans.unavailable") {
-				return fmt.Errorf("the reporter on %s has not logged both failures", name)
+			if !strings.Contains(kmstest.ReadFile(t, r.Log), "report.write_failed") {
+				return fmt.Errorf("the reporter on %s has not logged the failure", name)
 			}
 			if code, output, err := r.Check(t.Context(), "/readyz"); err != nil || code == 200 {
 				return fmt.Errorf("the reporter on %s has not become unready: %d %s %w", name, code, output, err)
@@ -108,9 +108,9 @@ func TestManagerRemoval(t *testing.T) {
 			t.Errorf("the reporter on %s logged %d lines in %v without CRDs, want at most 2", name, n, elapsed)
 		}
 	}
-	// A reporter polls at most once per second, with two requests for its report and one for plans.
+	// A reporter polls at most once per second, with two requests for its report.
 	newRequests := requestsNow - requests
-	if limit := 3 * len(f.reporters) * int(elapsed/time.Second+1); newRequests == 0 || newRequests > limit {
+	if limit := 2 * len(f.reporters) * int(elapsed/time.Second+1); newRequests == 0 || newRequests > limit {
 		t.Errorf("the reporters made %d requests in %v, want 1 to %d", newRequests, elapsed, limit)
 	}
 	t.Logf("reporters without CRDs: %d requests in %v; log line counts went from %v to %v", newRequests,
@@ -143,11 +143,9 @@ func TestManagerRemoval(t *testing.T) {
 		})
 	}
 	f.startManager()
-	manifest.requestRetirement = true
 	s.applyPlan(manifest)
-	s.waitForStage(stage{name: "reinstalled", phase: v1alpha1.Retired, conditions: conditions{
-		"RetirementPlanned": isTrue("NothingToRemove"),
-		"RetirementApplied": isTrue("NothingToRemove"),
-	}})
+	if got := s.waitForStage(stage{name: "reinstalled", phase: v1alpha1.Steady}).RetiredBefore; got != 2 {
+		t.Errorf("status.retiredBefore = %d, want 2", got)
+	}
 	f.load.stopAndVerify()
 }

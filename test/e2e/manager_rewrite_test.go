@@ -96,7 +96,7 @@ func TestPlanManagedRewrite(t *testing.T) {
 	// Poll slowly, because the API server's metrics are large.
 	reporterOptions := framework.ReporterOptions{APIServer: metricsAddress(f.apiNode.APIServer), Interval: 2 * time.Second}
 	f.startReporter(0, reporterOptions)
-	waitForStage("metrics forbidden", v1alpha1.RewriteSafe, conditions{
+	waitForStage("metrics forbidden", v1alpha1.Steady, conditions{
 		"APIServersAgree": isUnknown("MetricsUnavailable", "cp-1", "spec.settleTime"),
 		"RewriteSafe":     isTrue("Settled"),
 	})
@@ -106,7 +106,7 @@ func TestPlanManagedRewrite(t *testing.T) {
 		t.Errorf("APIServerReadable = %+v, want reason MetricsForbidden", c)
 	}
 	f.runKubectl("apply", "--server-side", "-k", f.manifestDir("reporter"))
-	waitForStage("metrics readable", v1alpha1.RewriteSafe, conditions{"APIServersAgree": isTrue("ActiveKeyInUse", "version 1")})
+	waitForStage("metrics readable", v1alpha1.Steady, conditions{"APIServersAgree": isTrue("ActiveKeyInUse", "version 1")})
 	r, err = f.getReport("cp-1")
 	must(t, err)
 	file := kmstest.ReadFile(t, filepath.Join(f.apiNode.Provider.Files.Dir, "encryption.yaml"))
@@ -121,7 +121,7 @@ func TestPlanManagedRewrite(t *testing.T) {
 		"APIServersAgree": isFalse("OtherKeyInUse", "version 2", "cp-1 (version 1"),
 		"RewriteSafe":     isFalse("OtherKeyInUse"),
 	})
-	waitForStage("new key in use", v1alpha1.RewriteSafe, conditions{
+	waitForStage("new key in use", v1alpha1.Steady, conditions{
 		"APIServersAgree": isTrue("ActiveKeyInUse", "version 2"),
 		"RewriteSafe":     isTrue("Settled"),
 	})
@@ -137,9 +137,9 @@ func TestPlanManagedRewrite(t *testing.T) {
 	f.startConfigMapWriter()
 	manifest.requestRewrite = true
 	s.applyPlan(manifest)
-	failed := waitForStage("rewrite failed", v1alpha1.RewriteSafe, conditions{
-		"Rewritten": isFalse("RewriteFailed", "secrets", freezeMessage, "kubectl delete storageversionmigrations "+planName),
-		"Ready":     isFalse("RewriteSafe", "secrets", freezeMessage),
+	failed := waitForStage("rewrite failed", v1alpha1.Degraded, conditions{
+		"Rewritten": isFalse("RewriteFailed", "secrets", freezeMessage),
+		"Stalled":   isTrue("RewriteFailed", "secrets", freezeMessage),
 	})
 	created := f.listMigrations()
 	if strings.Count(created, planName) != 2 {
@@ -152,14 +152,10 @@ func TestPlanManagedRewrite(t *testing.T) {
 		t.Errorf("the manager restart changed the migrations from\n%s to\n%s", created, now)
 	}
 
-	for _, r := range failed.Rewrite.Resources {
-		if r.State == v1alpha1.MigrationFailed {
-			f.runKubectl("delete", "storageversionmigrations", r.Migration)
-		}
-	}
-	done := waitForStage("rewritten", v1alpha1.RewriteSafe, conditions{
-		"Rewritten": isUnknown("RewriteUnverified", "bao-kms-manager evidence"),
-		"Ready":     isTrue("RewriteSafe"),
+	f.runKubectl(strings.Fields(strings.TrimPrefix(failed.Next.Command, "kubectl "))...)
+	done := waitForStage("rewritten", v1alpha1.Steady, conditions{
+		"Rewritten": isUnknown("RewriteUnverified"),
+		"Ready":     isTrue("Steady"),
 	})
 	if s, m := f.CountLiveObjects("secrets", 1), f.CountLiveObjects("configmaps", 1); s+m > 0 {
 		t.Errorf("after the rewrite %d Secrets and %d ConfigMaps need version 1", s, m)
@@ -173,14 +169,19 @@ func TestPlanManagedRewrite(t *testing.T) {
 	f.startReporter(1, reporterOptions)
 	manifest.nodes = "cp-1, cp-2"
 	s.applyPlan(manifest)
-	waitForStage("two nodes report one API server", v1alpha1.RewriteSafe, conditions{
+	waitForStage("two nodes report one API server", v1alpha1.Steady, conditions{
 		"APIServersAgree": isUnknown("DuplicateAPIServer", "cp-1", "cp-2"),
 	})
+
+	must(t, f.reporters["cp-2"].Stop())
+	f.runKubectl("delete", "knr", framework.ProviderName+".cp-2")
+	manifest.nodes = "cp-1"
+	s.applyPlan(manifest)
 
 	// The next rotation creates new migrations. Delete the plan before they run.
 	stop()
 	f.RotateKey(3)
-	waitForStage("second rewrite pending", v1alpha1.RewriteSafe, conditions{
+	waitForStage("second rewrite pending", v1alpha1.Rewriting, conditions{
 		"Converged": isTrue("AllAgree", "version 3"),
 		"Rewritten": isFalse("Rewriting", "secrets", "configmaps", "kubectl get storageversionmigrations"),
 	})

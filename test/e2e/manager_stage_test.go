@@ -18,19 +18,17 @@ import (
 )
 
 // planName is the name of the KMSRotationPlan in every scenario.
-const planName = "workload-a-2026q4"
+const planName = "workload-a"
 
 // planManifest describes a KMSRotationPlan as a user would store it in Git. String renders the
 // YAML.
 type planManifest struct {
-	nodes             string // defaults to all three nodes
-	maxAge            string
-	settleTime        time.Duration
-	requestRewrite    bool
-	requestRetirement bool
-	rewriteStartedAt  time.Time // the zero value omits the evidence
-	scans             string    // output of `bao-kms-manager evidence`
-	approvedDigest    string
+	nodes          string // defaults to all three nodes
+	maxAge         string
+	settleTime     time.Duration
+	requestRewrite bool
+	// retirement is the value of spec.retirement as JSON, if any.
+	retirement string
 }
 
 func (p planManifest) String() string {
@@ -46,20 +44,10 @@ spec:
   settleTime: %s
 `, planName, framework.ProviderName, cmp.Or(p.nodes, "cp-1, cp-2, cp-3"), p.maxAge, p.settleTime)
 	if p.requestRewrite {
-		s += "  rewrite: {start: WhenSafe, resources: [secrets, configmaps]}\n"
+		s += "  rewrite: {resources: [secrets, configmaps]}\n"
 	}
-	if p.requestRetirement {
-		s += `  retirement:
-    beforeVersion: 2
-`
-	}
-	if !p.rewriteStartedAt.IsZero() {
-		s += "    evidence:\n      rewriteStartedAt: " + p.rewriteStartedAt.UTC().Format(time.RFC3339) +
-			"\n      rewrite: CHG-1042\n      backups: CHG-1043\n" +
-			"      scans:\n      " + strings.ReplaceAll(strings.TrimSpace(p.scans), "\n", "\n      ") + "\n"
-	}
-	if p.approvedDigest != "" {
-		s += "    approvedDigest: " + p.approvedDigest + "\n"
+	if p.retirement != "" {
+		s += "  retirement: " + p.retirement + "\n"
 	}
 	return s
 }
@@ -93,10 +81,9 @@ func isUnknown(reason string, substrings ...string) wantCondition {
 	return wantCondition{metav1.ConditionUnknown, reason, substrings}
 }
 
-// scenario drives one plan. statusHistory is optional.
+// scenario drives one plan.
 type scenario struct {
 	*managerFixture
-	*statusHistory
 }
 
 // applyPlan applies the manifest with server-side apply, like a GitOps controller.

@@ -1,12 +1,12 @@
 package e2e
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 
@@ -15,6 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	kmsapi "k8s.io/kms/apis/v2"
 	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/yaml"
 
 	"github.com/baokms/baokms/api/v1alpha1"
 	"github.com/baokms/baokms/internal/testutil/poll"
@@ -25,32 +26,12 @@ import (
 // previousVersion is the version string compiled into the binaries of the previous release.
 const previousVersion = "previous"
 
-// legacyManagerScript wraps a manager that predates the --*-bind-address flags.
-const legacyManagerScript = `#!/bin/sh
-for arg; do
-  shift
-  case $arg in
-    --health-probe-bind-address=*) arg=--probe-address=${arg#*=} ;;
-    --metrics-bind-address=*) arg=--metrics-address=${arg#*=} ;;
-  esac
-  set -- "$@" "$arg"
-done
-exec "$0.real" "$@"
-`
-
 // buildPreviousRelease builds the previous release and returns its directory.
 func buildPreviousRelease(t *testing.T) string {
 	t.Helper()
 	dir := testenv.PreviousRelease(t)
 	if out, err := exec.CommandContext(t.Context(), "make", "-C", dir, "build", "VERSION="+previousVersion).CombinedOutput(); err != nil {
 		t.Fatalf("build the previous release: %v\n%s", err, out)
-	}
-	manager := filepath.Join(dir, "bin", "bao-kms-manager")
-	help, err := exec.CommandContext(t.Context(), manager, "run", "--help").CombinedOutput()
-	must(t, err)
-	if strings.Contains(string(help), "--probe-address") {
-		must(t, os.Rename(manager, manager+".real"))
-		must(t, os.WriteFile(manager, []byte(legacyManagerScript), 0o700))
 	}
 	return dir
 }
@@ -60,6 +41,8 @@ func buildPreviousRelease(t *testing.T) string {
 type upgradeScenario struct {
 	*scenario
 	manifest planManifest
+	// want is the expected status. Both releases must support its reasons.
+	want stage
 	// runsPrevious records which nodes run the provider of the previous release.
 	runsPrevious [3]bool
 	// encrypted holds the latest ciphertext from each node.
@@ -91,7 +74,7 @@ func (u *upgradeScenario) assertCrossDecryption() {
 	}
 }
 
-// assertInvariants verifies that the re-evaluated plan has the same status, all nodes use the same
+// assertInvariants verifies that the re-evaluated plan has the expected status, all nodes use the same
 // key, no removed version has returned, and all CRDs are served and writable.
 func (u *upgradeScenario) assertInvariants(step string) {
 	u.t.Helper()
@@ -107,12 +90,7 @@ func (u *upgradeScenario) assertInvariants(step string) {
 				return fmt.Errorf("%s reports provider version %s", n.Name, n.ProviderVersion)
 			}
 		}
-		// Both releases must support these reasons and substrings.
-		return stage{phase: v1alpha1.RewriteSafe, conditions: conditions{
-			"RetirementPlanned":  isFalse("PlansDiffer", "cp-1:"),
-			"RetirementApproved": isFalse("EvidenceMissing"),
-			"RetirementApplied":  isFalse("NotApproved"),
-		}}.matchPlan(p)
+		return u.want.matchPlan(p)
 	})
 	u.assertCrossDecryption()
 	for i, n := range u.Nodes {
@@ -147,23 +125,42 @@ func (u *upgradeScenario) restartProvider(i int, runsPrevious bool) {
 	u.assertInvariants("provider restarted on " + nodeName(i))
 }
 
+// approveRetirement generates and applies a retirement of version 1 with the installed release.
+func (u *upgradeScenario) approveRetirement() {
+	u.t.Helper()
+	u.applyPlan(u.manifest)
+	u.waitForStage(stage{name: "converged", phase: v1alpha1.Steady})
+	generated := u.runManagerCommand("retire", "--before", "2", "--backups", "CHG-1043", "--etcd", u.Etcd.Endpoint(),
+		"--kubeconfig", u.kubectl.Kubeconfig(), "--timeout", poll.Timeout.String())
+	var plan struct {
+		Spec struct{ Retirement json.RawMessage }
+	}
+	must(u.t, yaml.Unmarshal([]byte(generated), &plan))
+	u.manifest.retirement = string(plan.Spec.Retirement)
+	u.applyPlan(u.manifest)
+	u.want = stage{"approved", v1alpha1.Retiring, conditions{"Retired": isFalse("Approved")}}
+	u.waitForStage(u.want)
+}
+
 // TestUpgradeAndRollback upgrades from the previous release in the documented order while a
 // retirement is partly applied, rotates the key with mixed provider versions, and rolls back.
+// The approval must survive the upgrade, and its lapse must survive the rollback.
 func TestUpgradeAndRollback(t *testing.T) {
 	t.Parallel()
 	previous, current := buildPreviousRelease(t), testenv.Binaries(t).Root
 	link := filepath.Join(testenv.Dir(t), "release")
 	switchRelease(t, link, previous)
 	f := newManagerFixture(t, fixtureOptions{rotated: true, release: link})
-	u := &upgradeScenario{scenario: &scenario{managerFixture: f}, manifest: planManifest{maxAge: "45s", requestRetirement: true},
+	u := &upgradeScenario{scenario: &scenario{managerFixture: f}, manifest: planManifest{maxAge: "45s"},
 		runsPrevious: [3]bool{true, true, true}}
 	f.runKubectl("apply", "-f", filepath.Join(f.manifestDir("openbao"), "namespace.yaml"),
 		"-f", filepath.Join(f.manifestDir("samples"), "openbaocluster.yaml"))
 	must(t, f.OpenBao.ConfigureKey(t.Context(), f.OpenBao.Key(), map[string]any{"min_encryption_version": 2}))
-	retire := []string{"retire-versions", "--before-version", "2"}
-	kmstest.ApplyChange(t, f.Nodes[0].Provider, kmstest.PlanChange(t, f.Nodes[0].Provider, retire...), retire...)
 	f.startManager()
 	f.startReporters(0)
+	u.approveRetirement()
+	retire := []string{"retire-versions", "--before-version", "2"}
+	kmstest.ApplyChange(t, f.Nodes[0].Provider, kmstest.PlanChange(t, f.Nodes[0].Provider, retire...), retire...)
 	u.assertInvariants("previous release")
 
 	switchRelease(t, link, current)
@@ -175,6 +172,7 @@ func TestUpgradeAndRollback(t *testing.T) {
 		t.Fatal(err)
 	}
 	kmstest.WaitForActiveVersion(t, f.Nodes[0].Provider, 3)
+	u.want = stage{phase: v1alpha1.Degraded, conditions: conditions{"Retired": isFalse("KeyRotated")}}
 	u.assertCrossDecryption()
 	kmstest.WaitForActiveVersion(t, f.Nodes[2].Provider, 3)
 	u.restartProvider(1, false)

@@ -29,10 +29,14 @@ type APIServerOptions struct {
 	Flags []string
 	// StartupPath is the health endpoint that startup waits for. It defaults to /readyz.
 	StartupPath string
+	// Hostname, if set, is the host name from which the server derives its identity. It requires root.
+	Hostname string
+	// WorkingDir is the working directory of the process. It defaults to that of the caller.
+	WorkingDir string
 }
 
 // APIServer is a kube-apiserver process with RBAC enabled. Methods that start or stop the server
-// must not run concurrently with other methods.
+// must not run concurrently with methods other than Check.
 type APIServer struct {
 	*Process
 	options           APIServerOptions
@@ -106,11 +110,15 @@ func (a *APIServer) launch(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	p, err := startProcess(command{
-		name: "kube-apiserver", path: bins.APIServer, args: append(a.flags(), a.options.Flags...),
+	c := command{
+		name: "kube-apiserver", path: bins.APIServer, args: append(a.flags(), a.options.Flags...), dir: a.options.WorkingDir,
 		logFile: filepath.Join(a.options.Dir, "kube-apiserver.log"),
 		env:     []string{"GOGC=off", "GOMEMLIMIT=1GiB"}, // short-lived servers rarely need garbage collection
-	})
+	}
+	if name := a.options.Hostname; name != "" {
+		c.path, c.args = "unshare", append([]string{"--uts", "sh", "-c", `hostname "$0" && exec "$@"`, name, c.path}, c.args...)
+	}
+	p, err := startProcess(c)
 	if err != nil {
 		return err
 	}

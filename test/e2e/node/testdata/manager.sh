@@ -7,7 +7,6 @@ kind: KMSRotationPlan
 metadata: {name: first}
 spec:
   providerName: openbao-kms-workload-a
-  nodes: {selector: {matchLabels: {node-role.kubernetes.io/control-plane: ""}}}
 PLAN
 kubectl wait --for=condition=Converged --timeout=2m krp/first
 kubectl --namespace baokms-system rollout status deployment/bao-kms-manager daemonset/bao-kms-node-reporter --timeout=2m
