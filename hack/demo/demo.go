@@ -33,8 +33,6 @@ type demo struct {
 	kubectl   *framework.Kubectl
 	// servers lists the running servers in startup order.
 	servers []namedServer
-
-	retirement retirementState
 }
 
 type server interface {
@@ -192,7 +190,7 @@ func (d *demo) printConnectionInfo() {
 	d.printValue("configuration", d.providerFiles.Config)
 	d.printValue("log", d.providerFiles.Log)
 	d.printHeading("Example commands")
-	d.printLine("KUBECONFIG=%s %s describe krp %s", d.kubectl.Kubeconfig(), d.binaries.Kubectl, planName)
+	d.printLine("KUBECONFIG=%s PATH=%s kubectl baokms status", d.kubectl.Kubeconfig(), d.path("bin"))
 	d.printLine("BAO_ADDR=%s BAO_CACERT=%s BAO_TOKEN=%s %s read %s/keys/%s",
 		d.openbao.Address(), d.openbao.CAFile(), d.openbao.Root().Token(), d.binaries.OpenBao, d.openbao.Mount(), d.openbao.Key())
 	d.printLine("curl http://%s/ready", d.providerFiles.HealthAddress)

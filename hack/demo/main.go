@@ -110,19 +110,17 @@ func (d *demo) run(ctx context.Context) error {
 		}},
 		{"Rotate the key", []step{
 			newStep("Start the optional manager and create a KMSRotationPlan",
-				d.installManifests, d.startReporter, d.startManager, d.applyPlan, d.waitForPhase("RewriteSafe")),
+				d.installCommands, d.installManifests, d.startReporter, d.startManager, d.createPlan, d.followAdvice("Rewrite")),
 			// The restart saves time. A running API server detects the new key_id within a minute.
 			newStep("Rotate the Transit key and wait until the provider promotes version 2",
-				d.rotateKey, d.waitForPendingVersion, d.waitForPhase("Rotating"), d.waitForPromotion,
-				d.restartAPIServer, d.waitForPhase("RewriteSafe")),
-			newStep("Raise min_encryption_version, rewrite all objects and scan etcd",
-				d.raiseMinVersion("min_encryption_version"), d.requestRetirement, d.rewriteObjects, d.showRewrittenSecret),
+				d.followAdvice("None"), d.waitForPendingVersion, d.waitForPromotion, d.restartAPIServer),
+			newStep("Rewrite all objects, which is automatic from Kubernetes 1.37", d.rewriteObjects, d.showRewrittenSecret),
 		}},
 		{"Retire the old key version", []step{
-			newStep("Submit the etcd scan as evidence and approve the retirement",
-				d.submitEvidence, d.waitForPhase("AwaitingReview"), d.reviewRetirement, d.approveRetirement, d.waitForPhase("Approved")),
-			newStep("Retire version 1 on the node and raise min_decryption_version",
-				d.applyRetirement, d.waitForPhase("Retired"), d.raiseMinVersion("min_decryption_version")),
+			newStep("Stop encryption with version 1, then generate and approve its retirement",
+				d.followAdvice("RaiseMinEncryptionVersion"), d.planRetirement),
+			newStep("Retire version 1 on the node, then block it in OpenBao",
+				d.applyRetirement, d.followAdvice("RaiseMinDecryptionVersion")),
 			newStep("Restart the provider and kube-apiserver, and read both objects",
 				d.restartProvider, d.restartAPIServer, d.verifyObjects),
 		}},
@@ -135,7 +133,7 @@ func (d *demo) run(ctx context.Context) error {
 			}
 		}
 	}
-	return nil
+	return d.printStatus(ctx)
 }
 
 // runActions runs the actions of one step in order and stops at the first error.

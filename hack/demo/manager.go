@@ -22,7 +22,7 @@ const (
 	planName = "demo"
 
 	// settleTime is shortened for the demo. The default is five minutes.
-	settleTime = 5 * time.Second
+	settleTime = 3 * time.Second
 )
 
 // installManifests applies config/default and creates the Node. The cluster cannot run pods, so the
@@ -36,7 +36,12 @@ func (d *demo) installManifests(ctx context.Context) error {
 			return err
 		}
 	}
-	return d.applyManifest(ctx, "apiVersion: v1\nkind: Node\nmetadata: {name: "+nodeName+"}\n")
+	return d.applyManifest(ctx, `apiVersion: v1
+kind: Node
+metadata:
+  name: `+nodeName+`
+  labels: {node-role.kubernetes.io/control-plane: ""}
+`)
 }
 
 func (d *demo) applyManifest(ctx context.Context, manifest string) error {
@@ -82,21 +87,18 @@ func (d *demo) startManager(ctx context.Context) error {
 	return d.trackServer("bao-kms-manager run", manager, err)
 }
 
-// applyPlan creates or updates the KMSRotationPlan with the current retirement state.
-func (d *demo) applyPlan(ctx context.Context) error {
+// createPlan creates the KMSRotationPlan, which follows every later rotation.
+func (d *demo) createPlan(ctx context.Context) error {
 	return d.applyManifest(ctx, fmt.Sprintf(`apiVersion: kms.baokms.io/v1alpha1
 kind: KMSRotationPlan
-metadata: {name: %s}
+metadata:
+  name: %s
+  annotations: {kms.baokms.io/transit-key: %s/keys/%s}
 spec:
   providerName: %s
-  nodes: {names: [%s]}
   settleTime: %s
-%s`, planName, framework.ProviderName, nodeName, settleTime, d.retirement.renderSpec()))
-}
-
-// waitForPhase returns an action that waits until the plan reaches phase.
-func (d *demo) waitForPhase(phase string) action {
-	return func(ctx context.Context) error { return d.waitForPlan(ctx, "{.status.phase}="+phase) }
+  rewrite: {resources: [secrets, configmaps]}
+`, planName, d.openbao.Mount(), d.openbao.Key(), framework.ProviderName, settleTime))
 }
 
 // waitForPlan waits for a JSONPath condition and records the plan's status as a detail.

@@ -64,12 +64,6 @@ func (d *demo) waitForNewVersion(ctx context.Context, description string, condit
 	return nil
 }
 
-func (d *demo) rotateKey(ctx context.Context) error {
-	d.addDetail("Rotating %s/keys/%s", d.openbao.Mount(), d.openbao.Key())
-	_, err := d.openbao.Rotate(ctx, d.openbao.Key())
-	return err
-}
-
 // waitForPendingVersion waits until the provider can decrypt, but not yet encrypt, with the new version.
 func (d *demo) waitForPendingVersion(ctx context.Context) error {
 	return d.waitForNewVersion(ctx, "pending", func(s keySnapshot) bool { return s.State == "pending" })
@@ -85,12 +79,4 @@ func (d *demo) waitForPromotion(ctx context.Context) error {
 		status, err := d.kms.Status(ctx)
 		return s.State == "active" && err == nil && status.KeyId == s.KeyID
 	})
-}
-
-// raiseMinVersion returns an action that sets a minimum version of the Transit key to the new version.
-func (d *demo) raiseMinVersion(setting string) action {
-	return func(ctx context.Context) error {
-		d.addDetail("Setting %s=%d on the Transit key", setting, newVersion)
-		return d.openbao.ConfigureKey(ctx, d.openbao.Key(), map[string]any{setting: newVersion})
-	}
 }
