@@ -62,7 +62,7 @@ func TestInstallAsRoot(t *testing.T) {
 	assertEncryptedAndReadable(t, n, "before", "after", "upgraded")
 
 	runScript(t, n, "wait for promotion",
-		"until runuser -u openbao-kms -- bao-kms-provider rotation-plan | grep '^  active .*version 3'; do sleep 0.5; done")
+		"until runuser -u openbao-kms -- bao-kms-provider verify-rotation | grep '^  active .*version 3'; do sleep 0.5; done")
 
 	testPowerFailure(t, n, time.Minute)
 	assertEncryptedAndReadable(t, n, "before", "after", "upgraded")
@@ -81,15 +81,13 @@ const adminEnv = "export BAO_ADDR=https://" + Address + ":8200 BAO_CACERT=ca.pem
 // retireVersions retires key versions 1 and 2 by following docs/retire.md.
 func retireVersions(t *testing.T, n *Node) {
 	t.Helper()
-	var p plan
 	guide := n.readDoc(t, "retire.md")
 	for _, markers := range [][]string{
 		{"raise-min-encryption", "rewrite"}, {"plan-retirement"}, {"apply-retirement"}, {"verify-retirement", "raise-min-decryption"},
 	} {
-		runScript(t, n, strings.Join(markers, ", "), adminEnv+p.fillHashes(doctest.Code(t, guide, markers...)))
-		p = getPlan(t, n, "retire-versions --before-version 3")
+		runScript(t, n, strings.Join(markers, ", "), adminEnv+doctest.Code(t, guide, markers...))
 	}
-	if p.StateHash != p.NextStateHash {
+	if p := getPlan(t, n, "retire-versions --before-version 3"); p.StateHash != p.NextStateHash {
 		t.Errorf("plan after retirement = %+v, want equal hashes", p)
 	}
 }
@@ -106,10 +104,9 @@ func getPlan(t *testing.T, n *Node, command string) (p plan) {
 	return p
 }
 
-// fillHashes replaces the hash placeholders in a documented command.
-func (p plan) fillHashes(script string) string {
-	script = strings.Replace(script, "sha256:…", p.StateHash, 1)
-	return strings.Replace(script, "sha256:…", p.NextStateHash, 1)
+// fillHash replaces the hash placeholder in a documented command.
+func (p plan) fillHash(script string) string {
+	return strings.Replace(script, "sha256:…", p.StateHash, 1)
 }
 
 // backUpEtcd saves an etcd snapshot as backup.db.
@@ -143,7 +140,7 @@ func testRestoreAfterRetirement(t *testing.T, n *Node) {
 	assertContains(t, output, "forbidden", "min_decryption_version=1")
 	runScript(t, n, "lower the minimum decryption version",
 		adminEnv+doctest.Code(t, guide, "lower-min-decryption")+checkBackup+doctest.Code(t, guide, "plan-restore"))
-	apply := getPlan(t, n, "restore-versions --versions 1,2").fillHashes(doctest.Code(t, guide, "apply-restore"))
+	apply := getPlan(t, n, "restore-versions --versions 1,2").fillHash(doctest.Code(t, guide, "apply-restore"))
 	runScript(t, n, "restore the versions and restart the API server", apply+`
 		pkill -KILL kube-apiserver
 		until curl -fks https://127.0.0.1:6443/readyz; do sleep 0.2; done`)

@@ -23,7 +23,7 @@ import (
 // but do not run, so the result excludes the short-lived connections to OpenBao.
 func BenchmarkOpenBaoControllerMemory(b *testing.B) {
 	const voters = 3
-	g, controller := gomega.NewWithT(b), startControllerProcess(b)
+	controller := startControllerProcess(b)
 	createObject(b, newSecret("bao-seal", map[string][]byte{"2026": make([]byte, 32)}))
 	for i := 0; b.Loop(); i++ {
 		name := fmt.Sprint("cluster", i)
@@ -39,13 +39,19 @@ func BenchmarkOpenBaoControllerMemory(b *testing.B) {
 	}).WithTimeout(10 * time.Minute).WithPolling(time.Second).Should(gomega.Equal(voters * b.N))
 	time.Sleep(time.Minute) // Include a full resync interval in the measurement.
 
-	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", controller.Pid()))
+	reportPeakMemory(b, controller.Pid())
+	b.ReportMetric(0, "ns/op")
+}
+
+// reportPeakMemory reports the peak resident memory of a process.
+func reportPeakMemory(b *testing.B, pid int) {
+	g := gomega.NewWithT(b)
+	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	g.Expect(err).NotTo(gomega.HaveOccurred())
 	_, peak, _ := strings.Cut(string(status), "VmHWM:")
 	var kibibytes float64
 	g.Expect(fmt.Sscan(peak, &kibibytes)).To(gomega.Equal(1))
 	b.ReportMetric(kibibytes/1024, "peak-MiB")
-	b.ReportMetric(0, "ns/op")
 }
 
 // startControllerProcess runs bao-kms-manager openbao and the Kubernetes StatefulSet controller.

@@ -1,4 +1,4 @@
-# --restart, package upgrades and package removal address the right service.
+# retire-versions, package upgrades and package removal address the right service.
 main_pid() { systemctl show --property MainPID --value "$1"; }
 provider() { runuser -u openbao-kms -- bao-kms-provider "$@"; }
 export BAO_KMS_PROVIDER_CONFIG=/etc/openbao-kms-2/config.yaml
@@ -7,7 +7,7 @@ set -x
 until provider retire-versions --before-version 2 --output json >/tmp/plan.json; do sleep 1; done
 hash=$(sed -n 's/.*"stateHash": "\(.*\)".*/\1/p' /tmp/plan.json)
 first=$(main_pid bao-kms-provider) second=$(main_pid bao-kms-provider-2)
-bao-kms-provider retire-versions --before-version 2 --apply --restart --expected-state-hash "$hash"
+bao-kms-provider retire-versions --before-version 2 --apply --expected-state-hash "$hash"
 [ "$(main_pid bao-kms-provider)" = "$first" ]
 [ "$(main_pid bao-kms-provider-2)" != "$second" ]
 

@@ -1,0 +1,105 @@
+//go:build e2e
+
+package manager
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/onsi/gomega"
+
+	"github.com/baokms/baokms/api/report"
+	"github.com/baokms/baokms/api/v1alpha1"
+	"github.com/baokms/baokms/test/framework"
+	"github.com/baokms/baokms/test/framework/testenv"
+)
+
+const (
+	nodesPerPlan = 3
+	// reportInterval is the time between two heartbeats of 900 reporters with default settings.
+	reportInterval = 2 * time.Minute / 900
+)
+
+// BenchmarkPlanController reports the CPU and peak resident memory of a manager process with one
+// three-node plan per iteration. `make bench-plans` runs it with 300 plans, for which each
+// measurement lasts one heartbeat interval. Reports arrive at the same rate with any number of plans.
+func BenchmarkPlanController(b *testing.B) {
+	const version = 3
+	var fleets []*fleet
+	var plans []*v1alpha1.KMSRotationPlan
+	for i := 0; b.Loop(); i++ {
+		f := &fleet{b, fmt.Sprint("cluster-", i)}
+		for _, node := range f.nodeNames(nodesPerPlan) {
+			f.writeReport(node, newBenchmarkStatus(f, node, version))
+		}
+		fleets, plans = append(fleets, f), append(plans, f.createPlan(f.provider, nodesPerPlan, nil))
+	}
+	manager := testenv.Manager(b, framework.ManagerOptions{Kubeconfig: testenv.Kubectl(b, env.api, framework.User{}).Kubeconfig()})
+	waitForVersion := func(want int32) {
+		for i, f := range fleets {
+			f.waitForStatus(plans[i], func(g gomega.Gomega, s v1alpha1.KMSRotationPlanStatus) {
+				g.Expect(s.Phase).To(gomega.Equal(v1alpha1.Steady), "%+v", s.Next)
+				g.Expect(s.EncryptionMinimum.AllowsScan(want)).To(gomega.BeTrue())
+			})
+		}
+	}
+
+	waitForVersion(version)
+	b.ReportMetric(measureReports(b, manager.Pid(), fleets, version), "steady-CPU-s/min")
+	b.ReportMetric(measureReports(b, manager.Pid(), fleets, version+1), "rotating-CPU-s/min")
+	waitForVersion(version + 1)
+	reportPeakMemory(b, manager.Pid())
+	b.ReportMetric(0, "ns/op")
+}
+
+// newBenchmarkStatus returns a complete report status of a node that retains all older versions.
+func newBenchmarkStatus(f *fleet, node string, version int) v1alpha1.KMSNodeReportStatus {
+	status, keys := f.healthyStatus(version, version), []string{f.keyHash(version)}
+	status.APIServer = &v1alpha1.APIServerReport{
+		IDHash: stateHash(slices.Index(f.nodeNames(nodesPerPlan), node)), ConfigurationHash: stateHash(0),
+		KeyIDHashes: keys, WriteKeyIDHashes: keys,
+	}
+	var removed []int
+	for before := 2; before <= version; before++ {
+		removed = append(removed, before-1)
+		plan := loadDocument[report.RetirementPlan](f.t, "plan.json")
+		plan.BeforeVersion, plan.RemovedVersions = before, slices.Clone(removed)
+		plan.ActiveKeyIDHash, plan.StateHash = f.keyHash(version), stateHash(version)
+		status.RetirementPlans = append(status.RetirementPlans, v1alpha1.NodeRetirement{BeforeVersion: int32(before), Plan: plan})
+	}
+	return status
+}
+
+// measureReports writes every node's report once, and returns the CPU seconds per minute that the
+// process used. The result refers to the nominal report rate, even if the API server was slower.
+func measureReports(b *testing.B, pid int, fleets []*fleet, version int) float64 {
+	start, ticker := readCPUSeconds(b, pid), time.NewTicker(reportInterval)
+	defer ticker.Stop()
+	// Spread each plan's reports over the interval, so that the work queue cannot merge them.
+	for _, node := range fleets[0].nodeNames(nodesPerPlan) {
+		for _, f := range fleets {
+			f.writeReport(node, newBenchmarkStatus(f, node, version))
+			<-ticker.C
+		}
+	}
+	return (readCPUSeconds(b, pid) - start) / (reportInterval.Minutes() * float64(nodesPerPlan*len(fleets)))
+}
+
+// readCPUSeconds returns the sum of a process's user and system time. See proc_pid_stat(5).
+func readCPUSeconds(b *testing.B, pid int) (seconds float64) {
+	const utime, stime, ticksPerSecond = 13, 14, 100
+	g := gomega.NewWithT(b)
+	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+	g.Expect(err).NotTo(gomega.HaveOccurred())
+	for _, field := range []int{utime, stime} {
+		ticks, err := strconv.ParseFloat(strings.Fields(string(stat))[field], 64)
+		g.Expect(err).NotTo(gomega.HaveOccurred())
+		seconds += ticks / ticksPerSecond
+	}
+	return seconds
+}
