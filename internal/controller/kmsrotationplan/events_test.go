@@ -17,12 +17,15 @@ func TestConditionTransitions(t *testing.T) {
 		return metav1.Condition{Type: conditionType, Status: s}
 	}
 	const yes, no, unknown = metav1.ConditionTrue, metav1.ConditionFalse, metav1.ConditionUnknown
+	retired := func(reason string) []metav1.Condition {
+		return []metav1.Condition{{Type: "Retired", Status: no, Reason: reason}}
+	}
 	cases := []struct {
 		name         string
 		old, current []metav1.Condition
 		want         []string
 	}{
-		{"new plan with no True conditions", nil, []metav1.Condition{cond("Converged", no), cond("Degraded", unknown)}, nil},
+		{"new plan with no True conditions", nil, []metav1.Condition{cond("Converged", no), cond("Stalled", unknown)}, nil},
 		{"a new plan that is converged", nil, []metav1.Condition{cond("Converged", yes)}, []string{"Normal Converged"}},
 		{"nothing changes", []metav1.Condition{cond("Converged", yes)}, []metav1.Condition{cond("Converged", yes)}, nil},
 		{"False to True", []metav1.Condition{cond("Converged", no)},
@@ -31,21 +34,22 @@ func TestConditionTransitions(t *testing.T) {
 			[]string{"Warning ConvergedFalse"}},
 		{"True to Unknown", []metav1.Condition{cond("Converged", yes)}, []metav1.Condition{cond("Converged", unknown)},
 			[]string{"Warning ConvergedUnknown"}},
-		{"finished plan", []metav1.Condition{cond("Converged", yes)},
-			[]metav1.Condition{{Type: "Converged", Status: unknown, Reason: assess.ReasonFinished}}, []string{"Normal ConvergedUnknown"}},
+		{"Reconciling", nil, []metav1.Condition{cond("Reconciling", yes)}, nil},
+		{"approval", nil, retired(assess.ReasonApproved), []string{"Normal RetiredFalse"}},
+		{"lapse", retired(assess.ReasonApproved), retired(assess.ReasonKeyRotated), []string{"Warning RetiredFalse"}},
 		{"Unknown to False", []metav1.Condition{cond("Converged", unknown)},
 			[]metav1.Condition{cond("Converged", no)}, []string{"Normal ConvergedFalse"}},
-		{"degraded", []metav1.Condition{cond("Degraded", no)}, []metav1.Condition{cond("Degraded", yes)}, []string{"Warning Degraded"}},
-		{"recovered", []metav1.Condition{cond("Degraded", yes)}, []metav1.Condition{cond("Degraded", no)},
-			[]string{"Normal DegradedFalse"}},
-		{"degraded from the start", nil, []metav1.Condition{cond("Degraded", yes)}, []string{"Warning Degraded"}},
+		{"stalled", []metav1.Condition{cond("Stalled", no)}, []metav1.Condition{cond("Stalled", yes)}, []string{"Warning Stalled"}},
+		{"recovered", []metav1.Condition{cond("Stalled", yes)}, []metav1.Condition{cond("Stalled", no)},
+			[]string{"Normal StalledFalse"}},
+		{"stalled from the start", nil, []metav1.Condition{cond("Stalled", yes)}, []string{"Warning Stalled"}},
 		{"status order is preserved", []metav1.Condition{cond("B", no), cond("A", no)},
 			[]metav1.Condition{cond("A", yes), cond("B", yes)}, []string{"Normal A", "Normal B"}},
 	}
 	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {
 			var got []string
-			for _, tr := range conditionTransitions(c.old, c.current) {
+			for _, tr := range conditionTransitions(c.old, &v1alpha1.KMSRotationPlanStatus{Phase: v1alpha1.Observing, Conditions: c.current}) {
 				eventType := "Normal "
 				if tr.isWarning {
 					eventType = "Warning "
@@ -56,6 +60,12 @@ func TestConditionTransitions(t *testing.T) {
 				t.Errorf("events = %q, want %q", got, c.want)
 			}
 		})
+	}
+}
+
+func TestRotationEmitsNoWarnings(t *testing.T) {
+	if isWarningTransition(metav1.Condition{Type: v1alpha1.ConditionReady, Status: metav1.ConditionFalse}, true, v1alpha1.Rotating) {
+		t.Error("the start of a rotation is a warning")
 	}
 }
 
@@ -78,7 +88,7 @@ func TestEventNoteTruncation(t *testing.T) {
 // Approval changes get individual Events. All other Events are merged into series.
 func TestEventObjectIncludesVersionOnlyForApprovals(t *testing.T) {
 	plan := &v1alpha1.KMSRotationPlan{ObjectMeta: metav1.ObjectMeta{Name: "p", UID: "u", ResourceVersion: "9", Generation: 2}}
-	for condition, want := range map[string]string{v1alpha1.ConditionRetirementApproved: "9",
+	for condition, want := range map[string]string{v1alpha1.ConditionRetired: "9",
 		v1alpha1.ConditionConverged: "", v1alpha1.ConditionReady: ""} {
 		got := eventObject(plan, condition)
 		if got.ResourceVersion != want || got.Name != "p" || got.UID != "u" || got.Kind != "KMSRotationPlan" ||

@@ -13,12 +13,12 @@ import (
 func TestWatchEventsEnqueueAffectedPlans(t *testing.T) {
 	newPlan := func(name, provider string) *v1alpha1.KMSRotationPlan {
 		p := &v1alpha1.KMSRotationPlan{ObjectMeta: metav1.ObjectMeta{Name: name}}
-		p.Spec.ProviderName = provider
+		p.Spec.ProviderName, p.Spec.Nodes.Names = provider, []string{"cp-1"}
 		return p
 	}
 	first, second, misnamed, otherCluster := newPlan("first", "a"), newPlan("second", "a"),
 		newPlan("misnamed", "c"), newPlan("other-cluster", "d")
-	second.Spec.Nodes.Selector = &metav1.LabelSelector{}
+	second.Spec.Nodes = v1alpha1.NodeSet{} // the default selector
 	misnamed.Status.Nodes = []v1alpha1.NodeStatus{{Name: "cp-1"}}
 	otherCluster.Status.Nodes = []v1alpha1.NodeStatus{{Name: "cp-1", LastSeen: &metav1.Time{Time: noon}}}
 	r := &Reconciler{Client: fakeClient(t, nil, first, second, misnamed, otherCluster, newPlan("other", "b"))}

@@ -50,7 +50,11 @@ func TestAPIServersAgree(t *testing.T) {
 			isFalse, assess.ReasonProviderUnused, "cp-2"},
 		{"one writes plaintext", func(_ *fixture, a *v1alpha1.APIServerReport) { a.PlaintextResources = []string{"secrets"} },
 			isFalse, assess.ReasonPlaintextWrites, "cp-2 (secrets)"},
-		{"one writes with another KMS plugin", func(_ *fixture, a *v1alpha1.APIServerReport) { a.WriteKeyIDHashes[0] = foreign },
+		{"one is idle", func(_ *fixture, a *v1alpha1.APIServerReport) { a.WriteKeyIDHashes = nil }, isTrue, assess.ReasonActiveKeyInUse, ""},
+		{"one with an unknown configuration writes with another KMS plugin",
+			func(_ *fixture, a *v1alpha1.APIServerReport) {
+				a.WriteKeyIDHashes[0], a.ConfigurationHash = foreign, ""
+			},
 			isUnknown, assess.ReasonNoEncryptedWrites, "cp-2"},
 		{"one stopped polling and has no metrics", func(f *fixture, _ *v1alpha1.APIServerReport) {
 			f.nodes["cp-2"].apiServer, f.nodes["cp-2"].usage = nil, &report.Usage{State: report.UsageUnused}
@@ -104,23 +108,52 @@ func TestSettleTimerWaitsForAPIServers(t *testing.T) {
 	f.advance(10 * time.Minute)
 	f.expectCondition(v1alpha1.ConditionConverged, isTrue, assess.ReasonAllAgree)
 	f.expectCondition(v1alpha1.ConditionRewriteSafe, isFalse, assess.ReasonOtherKeyInUse, "cp-3 (version 3")
-	f.expectPhase(v1alpha1.Settling)
+	f.expectPhase(v1alpha1.Degraded)
 	f.nodes["cp-3"].apiServer = apiServerUsing("cp-3", 4)
 	f.advance(30 * time.Second)
 	f.expectConvergedSince(start.Add(10*time.Minute + 30*time.Second))
 	f.advance(5 * time.Minute)
-	f.expectPhase(v1alpha1.RewriteSafe)
+	f.expectPhase(v1alpha1.Steady)
 	f.nodes["cp-3"].apiServer = nil
 	f.advance(30 * time.Second)
-	f.expectPhase(v1alpha1.RewriteSafe)
+	f.expectPhase(v1alpha1.Steady)
 	f.expectCondition(v1alpha1.ConditionAPIServersAgree, isUnknown, assess.ReasonMetricsUnavailable)
 }
 
-func TestIdleAPIServerDoesNotBlockRewrite(t *testing.T) {
-	f := newFixture(t).withAPIServers()
-	f.nodes["cp-2"].apiServer.WriteKeyIDHashes = nil
+// An idle API server might list identity first, in which case a migration decrypts every object.
+func TestMigrationsRequireEncryptedWrite(t *testing.T) {
+	checkGoldenMessages(t)
+	f := newFixture(t).withRewrite()
+	rotateWhileIdle := func(configurationHash string) {
+		f.rotate()
+		for _, m := range f.nodes {
+			m.apiServer.WriteKeyIDHashes, m.apiServer.ConfigurationHash = nil, configurationHash
+		}
+		f.advance(6 * time.Minute)
+	}
+	expectMigrations := func(want int) {
+		t.Helper()
+		if created := f.createMigrations(); len(created) != want {
+			t.Fatalf("created migrations %q, want %d", created, want)
+		}
+	}
+	rotateWhileIdle("sha256:one")
+	expectMigrations(0)
+	f.expectNext(v1alpha1.ActionConfirmEncryption, v1alpha1.WaitingForOperator)
+
+	// One write proves the configuration for all API servers, and for later rotations.
+	f.nodes["cp-2"].apiServer = apiServerUsing("cp-2", 4)
 	f.evaluate()
-	f.advance(6 * time.Minute)
-	f.expectCondition(v1alpha1.ConditionAPIServersAgree, isUnknown, assess.ReasonNoEncryptedWrites, "cp-2")
-	f.expectCondition(v1alpha1.ConditionRewriteSafe, isTrue, assess.ReasonSettled, v1alpha1.ConditionAPIServersAgree)
+	expectMigrations(2)
+	rotateWhileIdle("sha256:one")
+	expectMigrations(2)
+
+	for _, unproven := range []string{"", "sha256:identity-first"} {
+		rotateWhileIdle(unproven)
+		expectMigrations(0)
+	}
+	f.nodes["cp-2"].apiServer.PlaintextResources = []string{"secrets"}
+	f.evaluate()
+	expectMigrations(0)
+	f.expectCondition(v1alpha1.ConditionStalled, isTrue, assess.ReasonPlaintextWrites, "cp-2")
 }

@@ -1,142 +1,180 @@
 package assess_test
 
 import (
-	"slices"
+	"cmp"
 	"testing"
 	"time"
 
+	"k8s.io/apimachinery/pkg/api/meta"
+
 	"github.com/baokms/baokms/api/report"
+	"github.com/baokms/baokms/api/retirement"
 	"github.com/baokms/baokms/api/v1alpha1"
 	"github.com/baokms/baokms/internal/controller/kmsrotationplan/assess"
 )
 
-// The invalidation must persist across evaluations and identify the nodes. Approving the new digest
-// resumes the retirement.
-func TestNodeChangeInvalidatesApproval(t *testing.T) {
+// Each change is reverted, which must not restore the approval. A new manifest resumes the work.
+func TestApprovalLapsesPermanently(t *testing.T) {
 	checkGoldenMessages(t)
 	for _, c := range []struct {
-		name    string
-		change  func(*fixture)
-		changed []string
+		name   string
+		change func(*fixture)
+		reason string
+		detail string
 	}{
-		{"a node observes a version", func(f *fixture) { f.nodes["cp-2"].observe(4) }, []string{"cp-2"}},
-		{"a node saves its registry", func(f *fixture) { f.nodes["cp-2"].save("x") }, []string{"cp-2"}},
-		{"a node retires different versions", func(f *fixture) { f.nodes["cp-2"].retire(2) }, []string{"cp-2"}},
-		{"a node joins", func(f *fixture) { f.addNode("cp-4") }, []string{"cp-4"}},
-		{"a node leaves", func(f *fixture) { delete(f.nodes, "cp-3") }, []string{"cp-3"}},
-		{"a node is renamed", func(f *fixture) { delete(f.nodes, "cp-3"); f.addNode("node-3") }, []string{"cp-3", "node-3"}},
+		{"a node observes a version", func(f *fixture) { f.nodes["cp-2"].observe(4) }, assess.ReasonKeyRotated, "version 4"},
+		{"a node saves its registry", func(f *fixture) { f.nodes["cp-2"].save("x") }, assess.ReasonPlanChanged, "cp-2"},
+		{"a node retires other versions", func(f *fixture) { f.nodes["cp-2"].retire(2) }, assess.ReasonPlanChanged, "cp-2"},
+		{"a node restores the versions", func(f *fixture) { f.nodes["cp-1"].restore() }, assess.ReasonPlanChanged, "cp-1"},
+		{"a node is rolled back", func(f *fixture) { f.nodes["cp-2"].active = 2 }, assess.ReasonPlanChanged, "cp-2"},
+		{"a node joins", func(f *fixture) { f.addNode("cp-4") }, assess.ReasonPlanChanged, "cp-4"},
+		{"a node leaves", func(f *fixture) { delete(f.nodes, "cp-3") }, assess.ReasonPlanChanged, "cp-3"},
+		{"a fingerprint changes", func(f *fixture) { f.nodes["cp-1"].fingerprint = "other" }, assess.ReasonPlanChanged, "cp-1"},
+		{"an API server uses an old key", func(f *fixture) { f.nodes["cp-2"].apiServer = apiServerUsing("cp-2", 2) },
+			assess.ReasonScanTooOld, "API server"},
+		{"the minimum is lowered", func(f *fixture) { f.minEncryptionVersion = 2 }, assess.ReasonScanTooOld, "min_encryption_version"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			f := newApprovedFixture(t)
 			f.nodes["cp-1"].retire(3)
 			f.advance(30 * time.Second)
-			old := f.plan.Status.Retirement.Digest
+			original := map[string]*fakeNode{}
+			for name, m := range f.nodes {
+				original[name] = new(*m)
+			}
 			c.change(f)
-			for range 3 {
-				f.advance(30 * time.Second)
-				f.expectCondition(v1alpha1.ConditionRetirementApproved, isFalse, assess.ReasonPlanChanged, f.plan.Status.Retirement.Digest)
-				f.expectCondition(v1alpha1.ConditionDegraded, isTrue, assess.ReasonPlanChanged, c.changed...)
-				f.expectPhase(v1alpha1.Degraded)
-				f.expectState("cp-1", v1alpha1.RetirementApplied)
-				r := f.plan.Status.Retirement
-				if r.Digest == old || r.ApprovedDigest != old || !slices.Equal(r.ChangedNodes, c.changed) {
-					t.Errorf("retirement = %+v, want a new digest, the old approval and the changed nodes", r)
-				}
-				for _, n := range f.plan.Status.Nodes {
-					want := v1alpha1.RetirementPlanned
-					switch {
-					case n.Name == "cp-1":
-						want = v1alpha1.RetirementApplied
-					case slices.Contains(c.changed, n.Name):
-						want = v1alpha1.RetirementChanged
-					}
-					if n.Retirement.State != want || n.Retirement.Command != "" {
-						t.Errorf("%s has an unexpected retirement state or command: %+v", n.Name, n.Retirement)
-					}
-				}
-			}
-			if got := f.plan.Status.Summary.Retirement; got != "approval invalidated" {
-				t.Errorf("summary = %q, want an invalidated approval", got)
-			}
-			f.approve()
-			f.evaluate()
-			f.expectPhase(v1alpha1.Applying)
-			f.expectCondition(v1alpha1.ConditionDegraded, isFalse, assess.ReasonConsistent)
-			for name := range f.nodes {
-				if name == "cp-1" {
-					continue
-				}
-				f.expectState(name, v1alpha1.RetirementPlanned)
-				f.nodes[name].retire(3)
-			}
 			f.advance(30 * time.Second)
-			f.expectPhase(v1alpha1.Retired)
+			f.expectCondition(v1alpha1.ConditionRetired, isFalse, c.reason, c.detail)
+
+			f.nodes, f.minEncryptionVersion = original, 3
+			f.advance(10 * time.Minute)
+			f.expectCondition(v1alpha1.ConditionRetired, isFalse, c.reason)
+			f.expectNext(v1alpha1.ActionPlanRetirement, v1alpha1.WaitingForRepair)
+			f.approve()
+			f.expectApplyOn("cp-2")
 		})
 	}
 }
 
-func TestApprovalSurvivesUnrelatedChanges(t *testing.T) {
+func TestRevertedSpecDoesNotRestoreApproval(t *testing.T) {
+	for name, change := range map[string]func(*fixture){
+		"edited":    func(f *fixture) { f.plan.Spec.Retirement.Backups = "edited" },
+		"withdrawn": func(f *fixture) { f.setRetirement(nil) },
+		"replaced":  func(f *fixture) { f.setRetirement(f.generate(2, f.scan())) },
+		"lapsed and withdrawn": func(f *fixture) {
+			f.addNode("cp-4")
+			f.evaluate()
+			delete(f.nodes, "cp-4")
+			f.setRetirement(nil)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newApprovedFixture(t)
+			manifest := f.plan.Spec.Retirement.DeepCopy()
+			change(f)
+			f.evaluate()
+			f.setRetirement(manifest)
+			f.evaluate()
+			f.expectCondition(v1alpha1.ConditionRetired, isFalse, assess.ReasonApprovalLapsed)
+		})
+	}
+}
+
+// The client's check and the manager must reach the same verdict.
+func TestNewRetirementIsValidated(t *testing.T) {
+	checkGoldenMessages(t)
 	for _, c := range []struct {
 		name   string
-		change func(*assess.Input, *fixture)
+		change func(*fixture, *retirement.Retirement)
+		reason string
 	}{
-		{"expired report", func(in *assess.Input, f *fixture) {
-			reportOf(*in, "cp-2").Status.ObservedAt.Time = f.now.Add(-time.Hour)
-		}},
-		{"deleted report", func(in *assess.Input, f *fixture) { removeReport(*in, "cp-2") }},
-		{"planning temporarily refused", func(in *assess.Input, f *fixture) {
-			reportOf(*in, "cp-2").Status.RetirementPlans[1] = v1alpha1.NodeRetirement{BeforeVersion: 3,
-				Problem: &report.Problem{Reason: "status_stale"}}
-		}},
-		{"retirement plan not reported", func(in *assess.Input, f *fixture) { reportOf(*in, "cp-2").Status.RetirementPlans = nil }},
-		{"the provider starts", func(in *assess.Input, f *fixture) {
-			r := reportOf(*in, "cp-2").Status.Report
-			r.Registry, r.ActiveKey, r.Snapshots = nil, nil, nil
-		}},
-		{"reordered nodes", func(in *assess.Input, f *fixture) { slices.Reverse(in.Nodes) }},
-		{"duplicate node", func(in *assess.Input, f *fixture) { in.Nodes = append(in.Nodes, "cp-2") }},
+		{"valid", func(*fixture, *retirement.Retirement) {}, ""},
+		{"another cluster", func(_ *fixture, r *retirement.Retirement) {
+			for i := range r.Nodes {
+				r.Nodes[i].Fingerprint = "cfg1.other"
+			}
+		}, assess.ReasonWrongCluster},
+		{"omitted node", func(_ *fixture, r *retirement.Retirement) { r.Nodes = r.Nodes[1:] }, assess.ReasonPlanChanged},
+		{"understated versions", func(_ *fixture, r *retirement.Retirement) { r.Nodes[0].RemovedVersions = []int32{1} },
+			assess.ReasonPlanChanged},
+		{"wrong next state", func(_ *fixture, r *retirement.Retirement) { r.Nodes[0].NextStateHash = stateHash("other") },
+			assess.ReasonPlanChanged},
+		{"rotation during the review", func(f *fixture, _ *retirement.Retirement) { f.rotate() }, assess.ReasonKeyRotated},
+		{"minimum too low", func(f *fixture, _ *retirement.Retirement) { f.minEncryptionVersion = 2 },
+			assess.ReasonMinEncryptionVersionTooLow},
+		{"generated while settling", func(f *fixture, r *retirement.Retirement) { r.PlannedAt = report.NewTime(f.now.Add(-time.Second)) },
+			assess.ReasonScanTooOld},
+		{"dated in the future", func(f *fixture, r *retirement.Retirement) { r.PlannedAt = report.NewTime(f.now.Add(time.Hour)) },
+			assess.ReasonRetirementInvalid},
+		{"plan re-created", func(f *fixture, _ *retirement.Retirement) { f.plan.Status = v1alpha1.KMSRotationPlanStatus{} },
+			assess.ReasonScanTooOld},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			f := newApprovedFixture(t)
-			digest := f.plan.Status.Retirement.Digest
-			in := f.input()
-			c.change(&in, f)
-			for range 2 {
-				in.Plan = f.plan.DeepCopy()
-				f.evaluateInput(in)
-				f.expectCondition(v1alpha1.ConditionRetirementApproved, isTrue, assess.ReasonApproved)
-				f.expectRetirement(digest, 3, 0, "approved")
-				if f.node("cp-2").Retirement.Command == "" {
-					t.Error("no command for cp-2")
-				}
+			f := newSettledFixture(t)
+			manifest := f.generate(3, f.scan())
+			c.change(f, manifest)
+			manifest.Digest = manifest.ComputeDigest(provider)
+			if reason, message := assess.CheckRetirement(f.input(), manifest); reason != c.reason {
+				t.Errorf("CheckRetirement() = %q, %q, want reason %q", reason, message, c.reason)
+			}
+			f.setRetirement(manifest)
+			f.evaluate()
+			f.advance(10 * time.Minute)
+			f.expectCondition(v1alpha1.ConditionRetired, isFalse, cmp.Or(c.reason, assess.ReasonApproved))
+			if stalled := meta.IsStatusConditionTrue(f.plan.Status.Conditions, v1alpha1.ConditionStalled); stalled != (c.reason != "") {
+				t.Errorf("Stalled = %t with next step %+v", stalled, f.plan.Status.Next)
 			}
 		})
 	}
 }
 
-func TestSpecChangeInvalidatesApproval(t *testing.T) {
-	checkGoldenMessages(t)
-	f := newApprovedFixture(t)
-	f.plan.Spec.Retirement.Evidence.Rewrite = "edited later"
+func TestEditedRetirementStallsPlan(t *testing.T) {
+	f := newSettledFixture(t)
+	manifest := f.generate(2, f.scan())
+	manifest.BeforeVersion = 3
+	f.setRetirement(manifest)
 	f.evaluate()
-	f.expectCondition(v1alpha1.ConditionRetirementApproved, isFalse, assess.ReasonPlanChanged, f.plan.Status.Retirement.Digest)
-	f.expectCommands()
-	f.plan.Spec.Retirement.ApprovedDigest = ""
+	f.expectCondition(v1alpha1.ConditionStalled, isTrue, assess.ReasonRetirementInvalid)
+	f.expectNext(v1alpha1.ActionInvestigate, v1alpha1.WaitingForRepair)
+}
+
+func TestNewRetirementWaitsForReports(t *testing.T) {
+	f := newSettledFixture(t)
+	manifest := f.generate(3, f.scan())
+	f.advance(4*time.Minute, "cp-2")
+	f.setRetirement(manifest)
 	f.evaluate()
-	f.expectCondition(v1alpha1.ConditionRetirementApproved, isFalse, assess.ReasonNotApproved, f.plan.Status.Retirement.Digest)
-	f.expectPhase(v1alpha1.AwaitingReview)
-	if r := f.plan.Status.Retirement; r.ApprovedDigest != "" {
-		t.Errorf("status retains a withdrawn approval: %+v", r)
-	}
-	f.plan.Spec.Retirement.BeforeVersion = 2
-	f.evaluate()
-	if r := f.plan.Status.Retirement; r.BeforeVersion != 2 || r.Digest != "" || r.EvidenceFrom != nil ||
-		!slices.Equal(f.node("cp-1").Retirement.RemovedVersions, []int32{1}) {
-		t.Errorf("retirement was not reset for beforeVersion 2: %+v, cp-1 %+v", r, f.node("cp-1").Retirement)
-	}
-	f.plan.Spec.Retirement = nil
-	f.evaluate()
-	if f.plan.Status.Retirement != nil || f.node("cp-1").Retirement != nil {
-		t.Error("status retains a retirement that was removed from the spec")
+	f.expectCondition(v1alpha1.ConditionRetired, isUnknown, assess.ReasonNodesNotReporting, "cp-2")
+	f.advance(30 * time.Second)
+	f.expectApplyOn("cp-1")
+}
+
+// A problem on any node withholds the command, but does not end the approval.
+func TestApprovalSurvivesInterruptions(t *testing.T) {
+	for name, interrupt := range map[string]func(*fixture){
+		"applied node not ready": func(f *fixture) { f.nodes["cp-1"].reasons = []string{"deep_probe_pending"} },
+		"expired report":         func(f *fixture) { f.advance(4*time.Minute, "cp-1") },
+		"starting provider":      func(f *fixture) { f.nodes["cp-1"].starting = true },
+		"failed preflight": func(f *fixture) {
+			f.nodes["cp-1"].checks = map[string]report.Result{report.CheckRegistryMetadata: report.Fail}
+		},
+		"unexpected node": func(f *fixture) { f.addNode("cp-4").outsidePlan = true },
+		"manager outage":  func(f *fixture) { f.now = f.now.Add(time.Hour) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newApprovedFixture(t)
+			f.nodes["cp-1"].retire(3)
+			f.nodes["cp-2"].omitPlan = true
+			f.evaluate()
+			healthy := *f.nodes["cp-1"]
+			interrupt(f)
+			if next := f.evaluate().Next; next.Action == v1alpha1.ActionApplyRetirement {
+				t.Errorf("next step = %+v during the interruption", next)
+			}
+			f.nodes["cp-1"] = &healthy
+			delete(f.nodes, "cp-4")
+			f.advance(30 * time.Second)
+			f.expectApplyOn("cp-2")
+		})
 	}
 }

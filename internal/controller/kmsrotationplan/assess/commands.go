@@ -61,3 +61,16 @@ func (e *evaluation) showPlanCommand() string {
 func rewriteCommand(resources ...string) string {
 	return "kubectl baokms rewrite " + strings.Join(resources, " ")
 }
+
+// planRewriteCommand returns the command that rewrites the plan's resources, or Secrets if it lists
+// none. For the nodes of another cluster, the command needs both kubeconfig contexts.
+func (e *evaluation) planRewriteCommand() string {
+	command := rewriteCommand("secrets")
+	if spec := e.plan.Spec.Rewrite; spec != nil {
+		command = rewriteCommand(spec.Resources...)
+	}
+	if !e.hasLocalNodes() {
+		command += " --plan " + e.plan.Name + ` --plan-context "${PLAN_CONTEXT:?}" --context "${WORKLOAD_CONTEXT:?}"`
+	}
+	return command
+}

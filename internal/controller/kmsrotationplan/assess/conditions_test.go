@@ -17,13 +17,10 @@ const (
 	isUnknown = metav1.ConditionUnknown
 )
 
-func target(v int32) *int32 { return &v }
-
 func TestConditions(t *testing.T) {
 	checkGoldenMessages(t)
 	empty := func(f *fixture) { f.nodes = map[string]*fakeNode{} }
 	stale := func(f *fixture) { f.nodes["cp-2"].reportedAt = f.now.Add(-3 * time.Minute) }
-	requestRetirement := func(f *fixture) { f.withRetirement(3) }
 	check := func(result report.Result) func(*fixture) {
 		return func(f *fixture) {
 			f.nodes["cp-2"].checks = map[string]report.Result{report.CheckRegistryState: result}
@@ -46,20 +43,14 @@ func TestConditions(t *testing.T) {
 		{"clock skew within tolerance", func(f *fixture) { f.nodes["cp-2"].reportedAt = f.now.Add(30 * time.Second) },
 			v1alpha1.ConditionNodesReporting, isTrue, assess.ReasonAllReporting, nil},
 		{"a report of another provider", func(f *fixture) { f.nodes["cp-2"].provider = "other" },
-			v1alpha1.ConditionNodesReporting, isFalse, assess.ReasonReportsUnusable, []string{"cp-2", "providerName"}},
+			v1alpha1.ConditionNodesReporting, isFalse, assess.ReasonReportsUnusable, []string{"cp-2", "name other", "spec.providerName"}},
 
 		{"all agree", func(*fixture) {}, v1alpha1.ConditionConverged, isTrue, assess.ReasonAllAgree, []string{"version 3"}},
-		{"all on the target", func(f *fixture) { f.plan.Spec.TargetTransitVersion = target(3) },
-			v1alpha1.ConditionConverged, isTrue, assess.ReasonAllAgree, nil},
-		{"below the target", func(f *fixture) { f.plan.Spec.TargetTransitVersion = target(4) },
-			v1alpha1.ConditionConverged, isFalse, assess.ReasonNotTargetVersion, []string{"version 4"}},
-		{"above the target", func(f *fixture) { f.plan.Spec.TargetTransitVersion = target(2) },
-			v1alpha1.ConditionConverged, isFalse, assess.ReasonNotTargetVersion, []string{"version 2", "spec.targetTransitVersion"}},
 		{"one pending", func(f *fixture) { f.nodes["cp-3"].observe(4) },
 			v1alpha1.ConditionConverged, isFalse, assess.ReasonRotationPending, []string{"cp-3 (version 4"}},
 		{"one behind", func(f *fixture) { f.nodes["cp-3"].active = 2 },
 			v1alpha1.ConditionConverged, isFalse, assess.ReasonKeysDiffer,
-			[]string{"cp-3", "version 2", "cp-1 and cp-2", "version 3", "rotation-plan"}},
+			[]string{"cp-3", "version 2", "cp-1 and cp-2", "version 3", "verify-rotation"}},
 		{"one not ready", func(f *fixture) { f.nodes["cp-3"].reasons = []string{"status_stale", "auth_failed"} },
 			v1alpha1.ConditionConverged, isFalse, assess.ReasonNodesNotReady, []string{"cp-3 (status_stale, auth_failed)", "doctor"}},
 		{"one starting", func(f *fixture) {
@@ -94,56 +85,20 @@ func TestConditions(t *testing.T) {
 			v1alpha1.ConditionNodesReporting, isFalse, assess.ReasonReportsTooOld, []string{"3m0s"}},
 		{"no nodes, preflight", empty, v1alpha1.ConditionPreflightPassed, isUnknown, assess.ReasonNoNodes, nil},
 
-		{"no retirement, planned", func(*fixture) {}, v1alpha1.ConditionRetirementPlanned, isUnknown, assess.ReasonNotRequested, nil},
-		{"same versions", requestRetirement,
-			v1alpha1.ConditionRetirementPlanned, isTrue, assess.ReasonSameVersions, []string{"version 3", "versions 1, 2"}},
-		{"nothing to remove", func(f *fixture) {
-			requestRetirement(f)
-			for _, m := range f.nodes {
-				m.retire(3)
-			}
-		}, v1alpha1.ConditionRetirementPlanned, isTrue, assess.ReasonNothingToRemove, nil},
-		{"plans differ", func(f *fixture) { requestRetirement(f); f.nodes["cp-2"].retire(2) },
-			v1alpha1.ConditionRetirementPlanned, isFalse, assess.ReasonPlansDiffer,
-			[]string{"cp-2: version 2", "cp-1 and cp-3", "versions 1, 2"}},
-		{"plan refused", func(f *fixture) {
-			requestRetirement(f)
-			f.nodes["cp-2"].planProblem = &report.Problem{Reason: "rotation_pending", Message: "it is pending", NextStep: "wait\nthen plan"}
-		}, v1alpha1.ConditionRetirementPlanned, isFalse, assess.ReasonPlanRefused, []string{"cp-2"}},
-		{"plan not requested yet", func(f *fixture) { requestRetirement(f); f.nodes["cp-2"].omitPlan = true },
-			v1alpha1.ConditionRetirementPlanned, isUnknown, assess.ReasonAwaitingPlans, []string{"cp-2", "log"}},
-		{"planned with an expired report", func(f *fixture) { requestRetirement(f); stale(f) },
-			v1alpha1.ConditionRetirementPlanned, isUnknown, assess.ReasonNodesNotReporting, []string{"cp-2"}},
-		{"no nodes, planned", func(f *fixture) { requestRetirement(f); empty(f) },
-			v1alpha1.ConditionRetirementPlanned, isUnknown, assess.ReasonNoNodes, nil},
-
-		{"no retirement, approved", func(*fixture) {}, v1alpha1.ConditionRetirementApproved, isUnknown, assess.ReasonNotRequested, nil},
-		{"nothing to review", func(f *fixture) { requestRetirement(f); f.nodes["cp-2"].omitPlan = true },
-			v1alpha1.ConditionRetirementApproved, isFalse, assess.ReasonNotApproved, []string{"RewriteSafe"}},
-		{"no nodes, approved", func(f *fixture) { requestRetirement(f); empty(f) },
-			v1alpha1.ConditionRetirementApproved, isUnknown, assess.ReasonNoNodes, nil},
-
-		{"no retirement, applied", func(*fixture) {}, v1alpha1.ConditionRetirementApplied, isUnknown, assess.ReasonNotRequested, nil},
-		{"not approved, applied", requestRetirement, v1alpha1.ConditionRetirementApplied, isFalse, assess.ReasonNotApproved, nil},
-		{"no nodes, applied", func(f *fixture) { requestRetirement(f); empty(f) },
-			v1alpha1.ConditionRetirementApplied, isUnknown, assess.ReasonNoNodes, nil},
-
-		{"consistent", func(*fixture) {}, v1alpha1.ConditionDegraded, isFalse, assess.ReasonConsistent, nil},
-		{"consistency unknown with an expired report", stale,
-			v1alpha1.ConditionDegraded, isUnknown, assess.ReasonNodesNotReporting, []string{"cp-2"}},
+		{"consistent", func(*fixture) {}, v1alpha1.ConditionStalled, isFalse, string(v1alpha1.Settling), nil},
 		{"two keys of one version", func(f *fixture) { f.nodes["cp-2"].keySeed = "other" },
-			v1alpha1.ConditionDegraded, isTrue, assess.ReasonNodesDiverged, []string{"cp-1 and cp-3", "version 1", "cp-2: version 1"}},
+			v1alpha1.ConditionStalled, isTrue, assess.ReasonNodesDiverged, []string{"cp-1 and cp-3", "version 1", "cp-2: version 1"}},
 		{"a version in use is removed elsewhere", func(f *fixture) { f.nodes["cp-2"].active = 2; f.nodes["cp-1"].retire(3) },
-			v1alpha1.ConditionDegraded, isTrue, assess.ReasonNodesDiverged, []string{"cp-2", "version 2", "cp-1", "restore-versions"}},
-		{"no nodes, degraded", empty, v1alpha1.ConditionDegraded, isUnknown, assess.ReasonNoNodes, nil},
+			v1alpha1.ConditionStalled, isTrue, assess.ReasonNodesDiverged, []string{"cp-2", "version 2", "cp-1", "restore-versions"}},
+		{"no nodes, stalled", empty, v1alpha1.ConditionStalled, isTrue, assess.ReasonNoNodes, nil},
 
 		{"not ready while settling", func(*fixture) {}, v1alpha1.ConditionReady, isFalse, string(v1alpha1.Settling), nil},
 		{"not ready when degraded", func(f *fixture) { f.nodes["cp-2"].keySeed = "other" },
-			v1alpha1.ConditionReady, isFalse, string(v1alpha1.Degraded), nil},
+			v1alpha1.ConditionReady, isFalse, assess.ReasonNodesDiverged, nil},
 		{"not ready while rotating", func(f *fixture) { f.nodes["cp-3"].observe(4) },
-			v1alpha1.ConditionReady, isFalse, string(v1alpha1.Rotating), []string{"cp-3"}},
-		{"not ready with an expired report", stale, v1alpha1.ConditionReady, isFalse, string(v1alpha1.Observing), []string{"cp-2"}},
-		{"ready without nodes", empty, v1alpha1.ConditionReady, isUnknown, string(v1alpha1.Observing), nil},
+			v1alpha1.ConditionReady, isFalse, assess.ReasonRotationPending, []string{"cp-3"}},
+		{"not ready with an expired report", stale, v1alpha1.ConditionReady, isFalse, assess.ReasonReportsTooOld, []string{"cp-2"}},
+		{"ready without nodes", empty, v1alpha1.ConditionReady, isFalse, assess.ReasonNoNodes, nil},
 	}
 	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {
@@ -151,8 +106,8 @@ func TestConditions(t *testing.T) {
 			c.setup(f)
 			f.evaluate()
 			f.expectCondition(c.condition, c.status, c.reason, c.wantInMessage...)
-			if s := &f.plan.Status; len(s.Conditions) != 11 || s.ObservedGeneration != 1 {
-				t.Errorf("got %d conditions and observedGeneration %d, want 11 and 1", len(s.Conditions), s.ObservedGeneration)
+			if s := &f.plan.Status; len(s.Conditions) != 9 || s.ObservedGeneration != 1 {
+				t.Errorf("got %d conditions and observedGeneration %d, want 9 and 1", len(s.Conditions), s.ObservedGeneration)
 			}
 			for _, got := range f.plan.Status.Conditions {
 				if got.ObservedGeneration != 1 || !got.LastTransitionTime.Time.Equal(start) || got.Message == "" || got.Reason == "" {

@@ -2,13 +2,13 @@ package assess_test
 
 import (
 	"maps"
-	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"pgregory.net/rapid"
 
+	"github.com/baokms/baokms/api/retirement"
 	"github.com/baokms/baokms/api/v1alpha1"
 )
 
@@ -46,9 +46,9 @@ func (e *etcdModel) rewrite() {
 	}
 }
 
-func (e *etcdModel) scan(f *fixture) v1alpha1.Scan {
+func (e *etcdModel) scan(f *fixture) retirement.Scan {
 	f.revision++
-	s := v1alpha1.Scan{SHA256: strings.Repeat("0", 64), Revision: f.revision, Plans: []string{f.plan.Name}}
+	s := retirement.Scan{SHA256: strings.Repeat("0", 64), Revision: f.revision, Plans: []string{f.plan.Name}}
 	for _, version := range []int32{1, 2, 3} {
 		if e.live[version]+e.retained[version] > 0 {
 			s.Needs = append(s.Needs, secretsUsing("kms", "", version, e.live[version], e.retained[version]))
@@ -57,14 +57,14 @@ func (e *etcdModel) scan(f *fixture) v1alpha1.Scan {
 	return s
 }
 
-// Administrators rewrite and scan in any order, submit any earlier scan, approve every digest and
-// restore etcd from backups. No command may be published while an object or retained revision
+// Administrators rewrite and scan in any order, submit any earlier manifest, and restore
+// etcd from backups. No command may be published while an object or retained revision
 // requires a version that the command removes.
 func TestVersionsInUseAreNeverRetired(t *testing.T) {
 	t.Parallel()
 	approvals := 0
 	rapid.Check(t, func(t *rapid.T) {
-		f := newFixture(t).withRetirement(3)
+		f := newFixture(t).withMinimum(3)
 		f.minEncryptionVersion = 0
 		e := &etcdModel{live: map[int32]int64{1: 1, 2: 1, 3: 1}, retained: map[int32]int64{}}
 		advance := func(d time.Duration, managerRunning bool) {
@@ -81,7 +81,7 @@ func TestVersionsInUseAreNeverRetired(t *testing.T) {
 		e.pollStatus(f)
 		e.partitioned, f.minEncryptionVersion = rapid.Bool().Draw(t, "partition"), 3
 		advance(6*time.Minute, true)
-		var scans []v1alpha1.Scan
+		var manifests []*retirement.Retirement
 		var backup struct {
 			at       time.Time
 			status   *v1alpha1.KMSRotationPlanStatus
@@ -95,7 +95,7 @@ func TestVersionsInUseAreNeverRetired(t *testing.T) {
 		backUp()
 		for range rapid.IntRange(5, 30).Draw(t, "steps") {
 			f.revision++
-			switch rapid.SampledFrom([]string{"write", "rewrite", "rewrite", "compact", "compact", "scan", "scan",
+			switch rapid.SampledFrom([]string{"retire", "write", "rewrite", "rewrite", "compact", "compact", "scan", "scan",
 				"submit scan", "submit scan", "raise minimum", "lower minimum", "partition", "wait",
 				"stop manager", "back up", "restore", "restore"}).Draw(t, "action") {
 			case "write":
@@ -107,12 +107,16 @@ func TestVersionsInUseAreNeverRetired(t *testing.T) {
 			case "compact":
 				clear(e.retained)
 			case "scan":
-				scans = append(scans, e.scan(f))
+				manifests = append(manifests, f.generate(3, e.scan(f)))
 			case "submit scan":
-				if len(scans) > 0 {
-					f.setEvidence(rapid.SampledFrom(scans).Draw(t, "scan"))
-					f.now = f.now.Add(time.Second)
+				if len(manifests) > 0 {
+					f.setRetirement(rapid.SampledFrom(manifests).Draw(t, "manifest"))
 				}
+			case "retire":
+				e.rewrite()
+				clear(e.retained)
+				manifests = append(manifests, f.generate(3, e.scan(f)))
+				f.setRetirement(manifests[len(manifests)-1])
 			case "raise minimum":
 				f.minEncryptionVersion = 3
 			case "lower minimum":
@@ -137,12 +141,7 @@ func TestVersionsInUseAreNeverRetired(t *testing.T) {
 			f.sendHeartbeats()
 			e.pollStatus(f)
 			f.evaluate()
-			if r := f.plan.Status.Retirement; r != nil && r.Digest != "" {
-				f.plan.Spec.Retirement.ApprovedDigest = r.Digest
-				f.evaluate()
-			}
-			if !slices.ContainsFunc(f.plan.Status.Nodes,
-				func(n v1alpha1.NodeStatus) bool { return n.Retirement != nil && n.Retirement.Command != "" }) {
+			if f.plan.Status.Next.Action != v1alpha1.ActionApplyRetirement {
 				continue
 			}
 			approvals++

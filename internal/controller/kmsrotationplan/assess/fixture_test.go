@@ -16,6 +16,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/baokms/baokms/api/report"
+	"github.com/baokms/baokms/api/retirement"
 	"github.com/baokms/baokms/api/v1alpha1"
 	"github.com/baokms/baokms/internal/controller/kmsrotationplan/assess"
 )
@@ -37,8 +38,8 @@ type fakeNode struct {
 	checks         map[string]report.Result
 	keySeed        string // seed of the key_id hashes; set it to simulate a different Transit key
 	retiredKeySeed string // additional seed for versions below the active one
-	planProblem    *report.Problem
-	omitPlan       bool // the reporter has not requested a retirement plan
+	inMemory       bool
+	omitPlan       bool // the report contains no retirement plans
 	provider       string
 	starting       bool   // the provider has no registry yet
 	fingerprint    string // suffix of the configuration fingerprint
@@ -120,7 +121,7 @@ func (m *fakeNode) snapshots() []report.Snapshot {
 }
 
 // buildReport returns the node's KMSNodeReport.
-func (m *fakeNode) buildReport(before, minEncryptionVersion int) *v1alpha1.KMSNodeReport {
+func (m *fakeNode) buildReport(minEncryptionVersion, minDecryptionVersion int) *v1alpha1.KMSNodeReport {
 	r := &report.NodeReport{APIVersion: report.APIVersion, Kind: report.KindNodeReport, GeneratedAt: report.NewTime(m.reportedAt),
 		Provider:  report.Provider{Name: m.provider, Version: "1.0.0", Fingerprint: "cfg1." + m.fingerprint},
 		Readiness: report.Readiness{Ready: len(m.reasons) == 0, Reasons: append([]string{}, m.reasons...)},
@@ -130,6 +131,9 @@ func (m *fakeNode) buildReport(before, minEncryptionVersion int) *v1alpha1.KMSNo
 		r.Registry = &report.Registry{Generation: m.generation, StateHash: stateHash(m.history), Checkpoint: report.CheckpointConfirmed}
 		r.Rotation.State = report.RotationActive
 		r.Snapshots = m.snapshots()
+		if m.inMemory {
+			r.Registry.Checkpoint = report.CheckpointNone
+		}
 	}
 	if m.pending != 0 {
 		r.Rotation = report.Rotation{State: report.RotationPending,
@@ -137,7 +141,7 @@ func (m *fakeNode) buildReport(before, minEncryptionVersion int) *v1alpha1.KMSNo
 				Observations: 3, Required: 3, Stable: true, EstimatedPromotion: report.NewTime(m.reportedAt.Add(time.Minute))}}
 	}
 	r.Observations.Metadata.Seen = &report.KeyMetadata{At: report.NewTime(m.reportedAt),
-		LatestVersion: max(m.active, m.pending), MinEncryptionVersion: minEncryptionVersion}
+		LatestVersion: max(m.active, m.pending), MinEncryptionVersion: minEncryptionVersion, MinDecryptionVersion: minDecryptionVersion}
 	for _, id := range report.CheckIDs {
 		c := report.Check{ID: id, Result: report.Pass, Basis: report.BasisMemory}
 		if result, ok := m.checks[id]; ok {
@@ -152,12 +156,9 @@ func (m *fakeNode) buildReport(before, minEncryptionVersion int) *v1alpha1.KMSNo
 		k.OwnerReferences = []metav1.OwnerReference{{APIVersion: "v1", Kind: "Node", Name: m.name}}
 	}
 	k.Status.ObservedAt, k.Status.Report = &metav1.Time{Time: m.reportedAt}, r
-	if before != 0 && !m.omitPlan {
-		response := v1alpha1.NodeRetirement{BeforeVersion: int32(before), Problem: m.planProblem}
-		if m.planProblem == nil {
-			response.Plan = m.retirementPlan(before)
-		}
-		k.Status.RetirementPlans = []v1alpha1.NodeRetirement{{BeforeVersion: 77, Problem: &report.Problem{Reason: "other"}}, response}
+	for before := 2; before <= m.active && !m.omitPlan && !m.inMemory; before++ {
+		k.Status.RetirementPlans = append(k.Status.RetirementPlans,
+			v1alpha1.NodeRetirement{BeforeVersion: int32(before), Plan: m.retirementPlan(before)})
 	}
 	k.Status.APIServer = m.apiServer
 	return k
@@ -178,6 +179,7 @@ type fixture struct {
 	plan                 *v1alpha1.KMSRotationPlan
 	nodes                map[string]*fakeNode
 	minEncryptionVersion int
+	minDecryptionVersion int
 	revision             int64 // current etcd revision
 	now                  time.Time
 	allowShortSettleTime bool
@@ -188,7 +190,8 @@ type fixture struct {
 // newFixture returns three nodes that encrypt with version 3 and retain versions 1 and 2.
 func newFixture(t testingT) *fixture {
 	f := &fixture{t: t, nodes: map[string]*fakeNode{}, revision: 1000, now: start, plan: &v1alpha1.KMSRotationPlan{
-		ObjectMeta: metav1.ObjectMeta{Name: "workload-a-2026q4", Generation: 1},
+		ObjectMeta: metav1.ObjectMeta{Name: "workload-a", Generation: 1,
+			Annotations: map[string]string{v1alpha1.AnnotationTransitKey: "transit/keys/workload-a"}},
 		Spec: v1alpha1.KMSRotationPlanSpec{ProviderName: provider, ReportMaxAge: metav1.Duration{Duration: 3 * time.Minute},
 			SettleTime: metav1.Duration{Duration: 5 * time.Minute}},
 	}}
@@ -209,64 +212,70 @@ func (f *fixture) setShortSettleTime(d time.Duration) {
 	f.plan.Spec.SettleTime.Duration, f.allowShortSettleTime = d, true
 }
 
-// withRetirement requests a retirement and raises min_encryption_version to match.
-func (f *fixture) withRetirement(before int32) *fixture {
-	f.minEncryptionVersion = int(before)
-	f.plan.Spec.Retirement = &v1alpha1.Retirement{BeforeVersion: before}
+// withMinimum sets min_encryption_version.
+func (f *fixture) withMinimum(version int) *fixture {
+	f.minEncryptionVersion = version
 	return f
 }
 
+// rotate moves all nodes and their API servers to the next version.
+func (f *fixture) rotate() {
+	for name, m := range f.nodes {
+		m.observe(m.active + 1)
+		m.promote()
+		if m.apiServer != nil {
+			m.apiServer = apiServerUsing(name, m.active)
+		}
+	}
+}
+
 // scan returns a current scan of the local etcd cluster in which all objects use the newest key.
-func (f *fixture) scan() v1alpha1.Scan {
+func (f *fixture) scan() retirement.Scan {
 	f.revision++
 	active := slices.MaxFunc(slices.Collect(maps.Values(f.nodes)), func(a, b *fakeNode) int { return a.active - b.active })
-	return v1alpha1.Scan{SHA256: strings.Repeat("0", 64), Revision: f.revision,
-		Plans: []string{"other", f.plan.Name}, Needs: []v1alpha1.ScanNeed{
+	return retirement.Scan{SHA256: strings.Repeat("0", 64), Revision: f.revision,
+		Plans: []string{"other", f.plan.Name}, Needs: []retirement.ScanNeed{
 			{ProviderName: "kms", KeyIDHash: keyHash(active.keySeed, active.active),
 				TransitVersion: int32(active.active), Resource: "secrets", Live: 60}}}
 }
 
-// submitValidEvidence adds evidence with a clean scan and evaluates the plan.
-func (f *fixture) submitValidEvidence() *v1alpha1.KMSRotationPlanStatus {
-	f.t.Helper()
-	f.setEvidence(f.scan())
-	f.now = f.now.Add(time.Second)
-	return f.evaluate()
+// generate returns the retirement that the client would generate for the current nodes.
+func (f *fixture) generate(before int, scans ...retirement.Scan) *retirement.Retirement {
+	r := &retirement.Retirement{BeforeVersion: int32(before), PlannedAt: report.NewTime(f.now), Backups: "CHG-1043", Scans: scans}
+	for _, name := range slices.Sorted(maps.Keys(f.nodes)) {
+		m := f.nodes[name]
+		if n, ok := retirement.NewNode(name, m.buildReport(0, 0).Status.Report, m.retirementPlan(before), int32(before)); ok {
+			r.Nodes = append(r.Nodes, n)
+		}
+	}
+	r.Digest = r.ComputeDigest(provider)
+	return r
 }
 
-// setEvidence records a rewrite that starts now, with the given scans.
-func (f *fixture) setEvidence(scans ...v1alpha1.Scan) {
+func (f *fixture) setRetirement(r *retirement.Retirement) {
 	f.plan.Generation++
 	f.revision++
-	f.plan.Spec.Retirement.Evidence = &v1alpha1.Evidence{RewriteStartedAt: metav1.Time{Time: f.now.Add(time.Second - 1).Truncate(time.Second)},
-		Rewrite: "CHG-1042", Backups: "CHG-1043", Scans: scans}
+	f.plan.Spec.Retirement = r
 }
 
-// approve approves the current digest, submitting evidence first if necessary.
+// submitScans sets a retirement of the versions below 3 with the given scans.
+func (f *fixture) submitScans(scans ...retirement.Scan) { f.setRetirement(f.generate(3, scans...)) }
+
+// approve submits a clean scan and evaluates the plan.
 func (f *fixture) approve() {
 	f.t.Helper()
-	if f.plan.Spec.Retirement.Evidence == nil {
-		f.submitValidEvidence()
-	}
-	if f.plan.Status.Retirement == nil || f.plan.Status.Retirement.Digest == "" {
-		f.t.Fatalf("there is no digest to approve: %+v", f.plan.Status.Retirement)
-	}
-	f.plan.Generation++
-	f.plan.Spec.Retirement.ApprovedDigest = f.plan.Status.Retirement.Digest
+	f.submitScans(f.scan())
+	f.evaluate()
 }
 
 func (f *fixture) input() assess.Input {
 	in := assess.Input{Plan: f.plan.DeepCopy(), Now: f.now, AllowShortSettleTime: f.allowShortSettleTime, Migrator: f.migrator}
 	in.Plan.ResourceVersion = strconv.FormatInt(f.revision, 10)
-	before := 0
-	if f.plan.Spec.Retirement != nil {
-		before = int(f.plan.Spec.Retirement.BeforeVersion)
-	}
 	for name, m := range f.nodes {
 		if !m.outsidePlan {
 			in.Nodes = append(in.Nodes, name)
 		}
-		in.Reports = append(in.Reports, *m.buildReport(before, f.minEncryptionVersion))
+		in.Reports = append(in.Reports, *m.buildReport(f.minEncryptionVersion, f.minDecryptionVersion))
 	}
 	slices.Sort(in.Nodes)
 	return in
@@ -297,13 +306,31 @@ func (f *fixture) evaluateInput(in assess.Input) *v1alpha1.KMSRotationPlanStatus
 	if !equality.Semantic.DeepEqual(previous, f.plan.Status) {
 		f.revision++
 	}
-	if r := f.plan.Status.Retirement; r != nil && r.EvidenceFrom != nil && r.EvidenceRevision == 0 {
+	f.checkConditions()
+	if m := f.plan.Status.EncryptionMinimum; m != nil && m.Settled && m.Revision == 0 {
 		// The status write triggers another reconciliation.
 		in.Plan = f.plan.DeepCopy()
 		in.Plan.ResourceVersion = strconv.FormatInt(f.revision, 10)
 		return f.evaluateInput(in)
 	}
 	return &f.plan.Status
+}
+
+// checkConditions verifies that all conditions are complete, and that only the health condition
+// that matches the next step is True.
+func (f *fixture) checkConditions() {
+	f.t.Helper()
+	waitingFor := f.plan.Status.Next.WaitingFor
+	health := map[string]bool{
+		v1alpha1.ConditionReady:       waitingFor == v1alpha1.WaitingForNothing,
+		v1alpha1.ConditionReconciling: waitingFor == v1alpha1.WaitingForTime || waitingFor == v1alpha1.WaitingForOperator,
+		v1alpha1.ConditionStalled:     waitingFor == v1alpha1.WaitingForRepair,
+	}
+	for _, c := range f.plan.Status.Conditions {
+		if want, ok := health[c.Type]; c.Status == "" || c.Reason == "" || c.Message == "" || ok && want != (c.Status == isTrue) {
+			f.t.Fatalf("unexpected condition while waiting for %s: %+v", waitingFor, c)
+		}
+	}
 }
 
 // evaluate evaluates the current state.
@@ -335,13 +362,9 @@ func (f *fixture) sendHeartbeats(offline ...string) {
 // newApprovedFixture returns a fixture with a valid approval.
 func newApprovedFixture(t testingT) *fixture {
 	t.Helper()
-	f := newFixture(t).withRetirement(3)
-	f.evaluate()
-	f.advance(5 * time.Minute)
+	f := newSettledFixture(t)
 	f.approve()
-	f.evaluate()
-	if c := findCondition(t, &f.plan.Status,
-		v1alpha1.ConditionRetirementApproved); c.Status != isTrue || c.Reason != assess.ReasonApproved {
+	if c := findCondition(t, &f.plan.Status, v1alpha1.ConditionRetired); c.Reason != assess.ReasonApproved {
 		t.Fatalf("condition = %+v, want an approval", c)
 	}
 	return f
@@ -355,7 +378,7 @@ func newRetiredFixture(t testingT) *fixture {
 		m.retire(3)
 	}
 	f.advance(30 * time.Second)
-	f.expectPhase(v1alpha1.Retired)
+	f.expectPhase(v1alpha1.Steady)
 	return f
 }
 
@@ -391,8 +414,21 @@ func (f *fixture) expectPhase(want v1alpha1.Phase) {
 	if got := f.plan.Status.Phase; got != want {
 		f.t.Errorf("phase %s, want %s", got, want)
 	}
-	if c := findCondition(f.t, &f.plan.Status, v1alpha1.ConditionReady); c.Reason != string(want) {
-		f.t.Errorf("Ready has reason %s, want %s", c.Reason, want)
+}
+
+func (f *fixture) expectNext(action v1alpha1.Action, waitingFor v1alpha1.WaitingFor) {
+	f.t.Helper()
+	next := f.plan.Status.Next
+	recordStep(f.t, next)
+	if next.Action != action || next.WaitingFor != waitingFor {
+		f.t.Errorf("next step = %+v, want %s, waiting for %s", next, action, waitingFor)
+	}
+}
+
+func (f *fixture) expectApplyOn(node string) {
+	f.t.Helper()
+	if next := f.plan.Status.Next; next.Action != v1alpha1.ActionApplyRetirement || next.Node != node {
+		f.t.Errorf("next step = %+v, want ApplyRetirement on %s", next, node)
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/baokms/baokms/api/v1alpha1"
 	"github.com/baokms/baokms/internal/testutil/goldentest"
 )
 
@@ -39,11 +40,23 @@ func checkGoldenMessages(t *testing.T) {
 	})
 }
 
-// recordMessage logs c if the top-level test called checkGoldenMessages.
 func recordMessage(t testingT, c metav1.Condition) {
+	recordLine(t, fmt.Sprintf("%s=%s (%s): %s", c.Type, c.Status, c.Reason, c.Message))
+}
+
+func recordStep(t testingT, next *v1alpha1.NextStep) {
+	line := fmt.Sprintf("%s, waiting for %s: %s", next.Action, next.WaitingFor, next.Message)
+	if next.Command != "" {
+		line += fmt.Sprintf("\n  %s$ %s", next.Node, next.Command)
+	}
+	recordLine(t, line)
+}
+
+// recordLine logs line if the top-level test called checkGoldenMessages.
+func recordLine(t testingT, line string) {
 	topLevel, _, _ := strings.Cut(t.Name(), "/")
 	if value, ok := messageLogs.Load(topLevel); ok {
 		log := value.(messageLog)
-		log[t.Name()] = append(log[t.Name()], fmt.Sprintf("%s=%s (%s): %s\n", c.Type, c.Status, c.Reason, c.Message))
+		log[t.Name()] = append(log[t.Name()], line+"\n")
 	}
 }

@@ -29,7 +29,7 @@ func TestSkippedEvaluationSetsAllConditions(t *testing.T) {
 	f := newApprovedFixture(t)
 	in := f.input()
 	before := in.Plan.Status.DeepCopy()
-	if before.ConvergedSince == nil || before.NewestKey == nil || before.Retirement.ApprovedDigest == "" {
+	if before.ConvergedSince == nil || before.History == nil || before.Retirement.Digest == "" {
 		t.Fatalf("the fixture has no history to preserve: %+v", before)
 	}
 	withoutNodes := func(in assess.Input) assess.Input { in.Nodes = nil; return in }
@@ -53,25 +53,30 @@ func TestSkippedEvaluationSetsAllConditions(t *testing.T) {
 			out := c.evaluate(in)
 			s := out.Status
 			recordMessage(t, findCondition(t, &s, v1alpha1.ConditionReady))
-			if s.Phase != v1alpha1.Observing || s.ObservedGeneration != in.Plan.Generation || out.Next.IsZero() ||
-				(s.Summary == nil) != (c.nodes == "") || s.Summary != nil && s.Summary.Nodes != c.nodes {
+			if s.Phase != v1alpha1.Degraded || s.ObservedGeneration != in.Plan.Generation || out.Next.IsZero() ||
+				s.Summary.Nodes != c.nodes {
 				t.Errorf("unexpected output: phase %s, summary %+v, generation %d, next %s",
 					s.Phase, s.Summary, s.ObservedGeneration, out.Next)
 			}
 			if s.ConvergedSince != nil || s.RewriteSafeAfter != nil || s.ActiveKeyIDHash != "" {
 				t.Errorf("status still reports convergence: %+v", s)
 			}
-			if !equality.Semantic.DeepEqual(s.NewestKey, before.NewestKey) ||
+			if !equality.Semantic.DeepEqual(s.History, before.History) ||
 				!equality.Semantic.DeepEqual(s.Retirement, before.Retirement) {
-				t.Errorf("newestKey and retirement = %+v, %+v, want %+v, %+v", s.NewestKey,
-					s.Retirement, before.NewestKey, before.Retirement)
+				t.Errorf("history and retirement = %+v, %+v, want %+v, %+v", s.History,
+					s.Retirement, before.History, before.Retirement)
 			}
-			if len(s.Conditions) != 11 {
-				t.Errorf("got %d conditions, want 11", len(s.Conditions))
+			if len(s.Conditions) != 10 {
+				t.Errorf("got %d conditions, want 10", len(s.Conditions))
 			}
 			for _, got := range s.Conditions {
 				want := isUnknown
-				if got.Type == v1alpha1.ConditionReady {
+				switch got.Type {
+				case v1alpha1.ConditionReconciling:
+					continue
+				case v1alpha1.ConditionStalled:
+					want = isTrue
+				case v1alpha1.ConditionReady:
 					want = isFalse
 				}
 				if got.Status != want || got.Reason != reason || !strings.Contains(got.Message, c.wantInMessage) {
@@ -89,7 +94,7 @@ func TestSkippedEvaluationSetsAllConditions(t *testing.T) {
 	}
 }
 
-func TestSkippedEvaluationResetsOnlySettleTimer(t *testing.T) {
+func TestSkippedEvaluationResetsOnlyTimers(t *testing.T) {
 	checkGoldenMessages(t)
 	skipEvaluation := func(f *fixture) {
 		f.t.Helper()
@@ -100,28 +105,17 @@ func TestSkippedEvaluationResetsOnlySettleTimer(t *testing.T) {
 	for name, check := range map[string]func(*testing.T){
 		"partly applied retirement": func(t *testing.T) {
 			f := newApprovedFixture(t)
-			digest := f.plan.Status.Retirement.Digest
 			f.nodes["cp-1"].retire(3)
 			f.advance(30 * time.Second)
-			f.expectCondition(v1alpha1.ConditionRetirementApplied, isFalse, assess.ReasonPartlyApplied)
-			if f.node("cp-2").Retirement.Command == "" {
-				t.Fatal("cp-2 has no command")
-			}
 			skipEvaluation(f)
 			for _, n := range f.plan.Status.Nodes {
-				if n.Ready || n.RotationState != "unknown" || n.Pending != nil || n.Preflight != nil ||
-					n.Retirement.Command != "" || n.Retirement.Problem != "" {
-					t.Errorf("an unobserved node still has health data or a command: %+v, %+v", n, n.Retirement)
+				if n.Ready || n.RotationState != "unknown" || n.Pending != nil || n.Preflight != nil {
+					t.Errorf("an unobserved node still has health data: %+v", n)
 				}
 			}
 			f.evaluate()
-			f.expectCondition(v1alpha1.ConditionRetirementApproved, isTrue, assess.ReasonApproved)
-			f.expectCondition(v1alpha1.ConditionRetirementApplied, isFalse, assess.ReasonPartlyApplied)
 			f.expectState("cp-1", v1alpha1.RetirementApplied)
-			f.expectPhase(v1alpha1.Applying)
-			if r := f.plan.Status.Retirement; r.Digest != digest || r.ApprovedDigest != digest || len(r.ChangedNodes) != 0 {
-				t.Errorf("retirement = %+v, want approved digest %s", r, digest)
-			}
+			f.expectApplyOn("cp-2")
 			f.expectConvergedSince(f.now)
 		},
 		"invalidated approval": func(t *testing.T) {
@@ -130,15 +124,7 @@ func TestSkippedEvaluationResetsOnlySettleTimer(t *testing.T) {
 			f.advance(30 * time.Second)
 			skipEvaluation(f)
 			f.evaluate()
-			f.expectCondition(v1alpha1.ConditionDegraded, isTrue, assess.ReasonPlanChanged, "cp-2")
-		},
-		"retirement removed from the spec": func(t *testing.T) {
-			f := newApprovedFixture(t)
-			f.plan.Spec.Retirement = nil
-			skipEvaluation(f)
-			if f.plan.Status.Retirement != nil || f.node("cp-1").Retirement != nil {
-				t.Errorf("retirement status = %+v, %+v, want nil", f.plan.Status.Retirement, f.node("cp-1").Retirement)
-			}
+			f.expectCondition(v1alpha1.ConditionRetired, isFalse, assess.ReasonPlanChanged, "cp-2")
 		},
 		"node regresses while evaluation is skipped": func(t *testing.T) {
 			f := newFixture(t)
@@ -146,17 +132,17 @@ func TestSkippedEvaluationResetsOnlySettleTimer(t *testing.T) {
 			f.nodes["cp-3"].active = 2
 			skipEvaluation(f)
 			f.evaluate()
-			f.expectCondition(v1alpha1.ConditionDegraded, isTrue, assess.ReasonKeyVersionRegressed, "cp-3 (version 2")
+			f.expectCondition(v1alpha1.ConditionStalled, isTrue, assess.ReasonKeyVersionRegressed, "cp-3 (version 2")
 		},
 		"expired settle timer": func(t *testing.T) {
 			f := newFixture(t)
 			f.evaluate()
 			f.advance(5 * time.Minute)
-			f.expectPhase(v1alpha1.RewriteSafe)
+			f.expectPhase(v1alpha1.Steady)
 			skipEvaluation(f)
 			f.evaluate()
 			f.expectConvergedSince(f.now)
-			f.expectPhase(v1alpha1.Settling)
+			f.expectCondition(v1alpha1.ConditionRewriteSafe, isFalse, assess.ReasonSettling)
 		},
 	} {
 		t.Run(name, check)

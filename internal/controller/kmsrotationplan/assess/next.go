@@ -2,6 +2,7 @@ package assess
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -105,15 +106,20 @@ func (e *evaluation) conflictStep() *v1alpha1.NextStep {
 // unblockVersionsStep reverts a min_decryption_version that was raised too early. That is not
 // possible for a version that OpenBao has deleted.
 func (e *evaluation) unblockVersionsStep() *v1alpha1.NextStep {
+	var names []string
+	minimum := int32(math.MaxInt32)
 	for _, n := range e.nodes {
 		seen, oldest := n.keyMetadata(), n.status.OldestVersion
 		if n.hasRegistry() && seen.MinDecryptionVersion > int(oldest) && seen.MinAvailableVersion <= int(oldest) {
-			cause := newCause(ReasonVersionsBlocked, "%s retains version %d, which min_decryption_version=%d blocks, so its "+
-				"provider is unhealthy. Lower the minimum until every node has retired that version.", n.name, oldest, seen.MinDecryptionVersion)
-			return newRepairStep(cause, v1alpha1.ActionLowerMinDecryptionVersion, e.setMinimumCommand("min_decryption_version", oldest))
+			names, minimum = append(names, n.name), min(minimum, oldest)
 		}
 	}
-	return nil
+	if len(names) == 0 {
+		return nil
+	}
+	cause := newCause(ReasonVersionsBlocked, "The provider is unhealthy on %s, because min_decryption_version blocks a version that "+
+		"it retains. Lower the minimum until every node has retired that version.", formatList(names))
+	return newRepairStep(cause, v1alpha1.ActionLowerMinDecryptionVersion, e.setMinimumCommand("min_decryption_version", minimum))
 }
 
 func (e *evaluation) nodeHealthStep() *v1alpha1.NextStep {
@@ -200,7 +206,7 @@ func (e *evaluation) rewriteStep() *v1alpha1.NextStep {
 	}
 	// Objects cannot be rewritten if the nodes removed their version, for example after a restore.
 	cause.message = joinSentences(cause.message, falseIf(appliedWithoutApproval, retirementRejected)(e).message)
-	manual := rewriteCommand(e.plan.Spec.Rewrite.Resources...)
+	manual := e.planRewriteCommand()
 	switch cause.reason {
 	case ReasonRewriting, ReasonNotSafe:
 		return newWaitStep(cause, nil)
@@ -281,17 +287,13 @@ func (e *evaluation) isRewriteUntracked() bool {
 	return e.results[v1alpha1.ConditionRewritten].reason == ReasonRemoteCluster
 }
 
-// untrackedRewriteStep also names the step after the rewrite, because the plan might never learn
-// that the rewrite is done.
+// untrackedRewriteStep also names the step after the rewrite, because a rewrite with another tool
+// leaves no record in the plan.
 func (e *evaluation) untrackedRewriteStep(active int32) *v1alpha1.NextStep {
 	if !e.isSettled() {
 		return newWaitStep(e.results[v1alpha1.ConditionRewriteSafe], e.safeAfter)
 	}
-	resources := []string{"secrets"}
-	if spec := e.plan.Spec.Rewrite; spec != nil {
-		resources = spec.Resources
-	}
 	cause := newCause(ReasonOldVersionsDecrypt, "Unless you have done so for version %d, rewrite every encrypted resource in the "+
 		"nodes' cluster. To retire the older versions afterward, start with `%s`.", active, e.setMinimumCommand("min_encryption_version", active))
-	return newOperatorStep(cause, v1alpha1.ActionRewrite, rewriteCommand(resources...))
+	return newOperatorStep(cause, v1alpha1.ActionRewrite, e.planRewriteCommand())
 }

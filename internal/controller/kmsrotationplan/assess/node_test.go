@@ -14,7 +14,7 @@ import (
 // preserved.
 func TestUnreachableProviderIsNotReady(t *testing.T) {
 	checkGoldenMessages(t)
-	f := newFixture(t).withRetirement(3)
+	f := newFixture(t).withMinimum(3)
 	f.plan.Spec.ReportMaxAge.Duration = 24 * time.Hour
 	f.evaluate()
 	f.advance(5 * time.Minute)
@@ -28,7 +28,6 @@ func TestUnreachableProviderIsNotReady(t *testing.T) {
 	}
 	setReachable(isTrue)
 	f.expectConvergedSince(start)
-	digest := f.plan.Status.Retirement.Digest
 	for range 2 {
 		setReachable(isFalse)
 		f.expectCondition(v1alpha1.ConditionNodesReporting, isTrue, assess.ReasonAllReporting)
@@ -37,9 +36,9 @@ func TestUnreachableProviderIsNotReady(t *testing.T) {
 		if n := f.node("cp-2"); n.Ready || len(n.Reasons) != 1 || n.Reasons[0] != assess.NodeProviderUnreachable || n.Generation != 7 {
 			t.Errorf("node = %+v, want unreachable at generation 7", n)
 		}
-		if s := &f.plan.Status; s.Summary.Nodes != "2/3" || s.ConvergedSince != nil || s.Retirement.Digest != digest {
-			t.Errorf("got nodes %s, convergedSince %v and digest %s, want 2/3, nil and %s",
-				s.Summary.Nodes, s.ConvergedSince, s.Retirement.Digest, digest)
+		if s := &f.plan.Status; s.Summary.Nodes != "2/3" || s.ConvergedSince != nil || !s.EncryptionMinimum.AllowsScan(3) {
+			t.Errorf("got nodes %s, convergedSince %v and minimum %+v, want 2/3, nil and a settled minimum",
+				s.Summary.Nodes, s.ConvergedSince, s.EncryptionMinimum)
 		}
 		f.now = f.now.Add(6 * time.Minute)
 	}

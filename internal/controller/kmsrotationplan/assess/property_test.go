@@ -57,19 +57,15 @@ func (f *fixture) applyRandomEvent(t *rapid.T) {
 func TestAssessIsDeterministic(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
-		f := newFixture(t).withRetirement(3)
+		f := newSettledFixture(t).withRewrite()
 		for range rapid.IntRange(1, 12).Draw(t, "steps") {
 			f.now = f.now.Add(time.Duration(rapid.IntRange(0, 200_000).Draw(t, "ms")) * time.Millisecond)
 			if rapid.Bool().Draw(t, "report") {
 				f.sendHeartbeats()
 			}
 			f.applyRandomEvent(t)
-			switch r := f.plan.Status.Retirement; {
-			case r == nil || r.EvidenceFrom == nil || !rapid.Bool().Draw(t, "proceed"):
-			case r.Digest != "":
-				f.approve()
-			default:
-				f.submitValidEvidence()
+			if rapid.Bool().Draw(t, "approve") {
+				f.submitScans(f.scan())
 			}
 			in := f.input()
 			before := in.Plan.DeepCopy()
@@ -93,10 +89,6 @@ func TestAssessIsDeterministic(t *testing.T) {
 				if i > 0 && f.plan.Status.Nodes[i-1].Name >= n.Name {
 					t.Fatal("nodes are not sorted")
 				}
-				if r := n.Retirement; r.Command != "" && (r.State != v1alpha1.RetirementPlanned || findCondition(t, &f.plan.Status,
-					v1alpha1.ConditionRetirementApproved).Status != isTrue) {
-					t.Fatalf("command published for a retirement that is not planned and approved: %+v", r)
-				}
 			}
 		}
 	})
@@ -105,7 +97,7 @@ func TestAssessIsDeterministic(t *testing.T) {
 func TestNothingChangesBeforeNext(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
-		f := newFixture(t).withRetirement(3)
+		f := newFixture(t).withMinimum(3)
 		f.plan.Spec.ReportMaxAge.Duration = time.Duration(rapid.IntRange(1, 300).Draw(t, "max age")) * time.Second
 		f.setShortSettleTime(time.Duration(rapid.IntRange(0, 600).Draw(t, "settle")) * time.Second)
 		for range rapid.IntRange(1, 8).Draw(t, "steps") {
@@ -145,13 +137,12 @@ func TestApplyingKeepsTheApproval(t *testing.T) {
 				rapid.SampledFrom(append([]string{""}, names...)).Draw(t, "offline"))
 			f.sendHeartbeats()
 			f.evaluate()
-			f.expectCondition(v1alpha1.ConditionRetirementApproved, isTrue, assess.ReasonApproved)
 			r := f.plan.Status.Retirement
-			if r.Digest != digest || int(r.NodesApplied) != i+1 || len(r.ChangedNodes) != 0 {
+			if r.Digest != digest || int(r.NodesApplied) != i+1 || r.State == v1alpha1.ApprovalLapsed {
 				t.Fatalf("unexpected retirement status after applying on %s: %+v", name, r)
 			}
 		}
-		f.expectPhase(v1alpha1.Retired)
+		f.expectCondition(v1alpha1.ConditionRetired, isTrue, assess.ReasonAllApplied)
 	})
 }
 
@@ -166,10 +157,11 @@ func TestChangeBeforeApplyInvalidatesApproval(t *testing.T) {
 		}
 		f.advance(30 * time.Second)
 		changedNode := names[applied]
-		m := f.nodes[changedNode]
+		m, reason := f.nodes[changedNode], assess.ReasonPlanChanged
 		switch rapid.IntRange(0, 4).Draw(t, "change") {
 		case 0:
 			m.observe(4)
+			reason = assess.ReasonKeyRotated
 		case 1:
 			m.save("anything")
 		case 2:
@@ -182,13 +174,10 @@ func TestChangeBeforeApplyInvalidatesApproval(t *testing.T) {
 		m.omitPlan = rapid.Bool().Draw(t, "plan not requested")
 		for range 2 {
 			f.advance(30 * time.Second)
-			f.expectCondition(v1alpha1.ConditionRetirementApproved, isFalse, assess.ReasonPlanChanged, changedNode)
+			f.expectCondition(v1alpha1.ConditionRetired, isFalse, reason, changedNode)
 			f.expectState(changedNode, v1alpha1.RetirementChanged)
-			f.expectPhase(v1alpha1.Degraded)
-			for _, n := range f.plan.Status.Nodes {
-				if n.Retirement.Command != "" {
-					t.Fatalf("%s has a command despite the invalidated approval", n.Name)
-				}
+			if next := f.plan.Status.Next; next.Action == v1alpha1.ActionApplyRetirement {
+				t.Fatalf("next step = %+v despite the lapsed approval", next)
 			}
 		}
 		for _, name := range names[:applied] {

@@ -198,8 +198,7 @@ func noOlderVersions(e *evaluation) (reason, message string) {
 
 func remoteCluster(e *evaluation) (reason, message string) {
 	return ReasonRemoteCluster, sentenceEndingIn("The data belongs to another cluster: no Node in this cluster owns the reports of",
-		e.rewrite.remoteNodes, fmt.Sprintf("Once RewriteSafe is True, run `%s` with that cluster's kubeconfig.",
-			rewriteCommand(e.plan.Spec.Rewrite.Resources...)))
+		e.rewrite.remoteNodes, fmt.Sprintf("Once RewriteSafe is True, run `%s`.", e.planRewriteCommand()))
 }
 
 func noMigrationAPI(e *evaluation) (reason, message string) {
@@ -207,7 +206,7 @@ func noMigrationAPI(e *evaluation) (reason, message string) {
 		return "", ""
 	}
 	return ReasonNoMigrationAPI, fmt.Sprintf("Run `%s`. Automatic rewrites require Kubernetes 1.37 or later with the feature gate "+
-		"StorageVersionMigrator.", rewriteCommand(e.plan.Spec.Rewrite.Resources...))
+		"StorageVersionMigrator.", e.planRewriteCommand())
 }
 
 func migrationsUnreadable(e *evaluation) (reason, message string) {

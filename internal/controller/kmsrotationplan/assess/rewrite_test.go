@@ -15,10 +15,10 @@ import (
 // withRewrite requests a rewrite in a cluster that supports migrations.
 func (f *fixture) withRewrite() *fixture {
 	f.plan.UID = "u1"
-	f.plan.Spec.Rewrite = &v1alpha1.Rewrite{Start: v1alpha1.WhenSafe, Resources: []string{"secrets", "example.org/things"}}
+	f.plan.Spec.Rewrite = &v1alpha1.Rewrite{Resources: []string{"secrets", "example.org/things"}}
 	f.migrator.Resources = map[string]metav1.GroupResource{"secrets": {Resource: "secrets"},
 		"example.org/things": {Group: "example.org", Resource: "things"}}
-	return f
+	return f.withAPIServers()
 }
 
 // createMigrations creates the migrations from the last evaluation and returns their names.
@@ -30,6 +30,14 @@ func (f *fixture) createMigrations() []string {
 			ObjectMeta: metav1.ObjectMeta{Name: m.Name}, Spec: storagemigrationv1.StorageVersionMigrationSpec{Resource: m.Resource}})
 	}
 	return names
+}
+
+// finishMigrations creates the requested migrations and lets all migrations succeed.
+func (f *fixture) finishMigrations() {
+	f.createMigrations()
+	for i := range f.migrator.Migrations {
+		f.migrator.Migrations[i].Status.Conditions = []metav1.Condition{{Type: string(storagemigrationv1.MigrationSucceeded), Status: isTrue}}
+	}
 }
 
 // setMigrationCondition sets a condition on the i-th migration and advances time.
@@ -50,7 +58,7 @@ func startMigrations(t testingT, f *fixture) *fixture {
 		t.Fatalf("created migrations %q before RewriteSafe", created)
 	}
 	f.advance(time.Second)
-	f.expectPhase(v1alpha1.RewriteSafe)
+	f.expectPhase(v1alpha1.Rewriting)
 	if created := f.createMigrations(); len(created) != 2 || created[0] == created[1] {
 		t.Fatalf("created migrations %q, want two distinct names", created)
 	}
@@ -61,21 +69,21 @@ func TestRewriteLifecycle(t *testing.T) {
 	checkGoldenMessages(t)
 	f := startMigrations(t, newFixture(t).withRewrite())
 	startedAt := f.now
-	f.expectCondition(v1alpha1.ConditionRewritten, isFalse, assess.ReasonRewriting,
+	f.expectCondition(v1alpha1.ConditionRewritten, isFalse, assess.ReasonMigrationPending,
 		"secrets", "example.org/things", "kube-controller-manager")
 	if f.evaluate(); len(f.out.Migrations) != 0 {
 		t.Errorf("requested existing migrations again: %v", f.out.Migrations)
 	}
 	f.setMigrationCondition(0, storagemigrationv1.MigrationRunning, "3/7 objects not yet migrated; transient error: no route")
 	f.expectCondition(v1alpha1.ConditionRewritten, isFalse, assess.ReasonRewriting, "secrets", "example.org/things")
-	f.expectCondition(v1alpha1.ConditionReady, isFalse, string(v1alpha1.RewriteSafe), "secrets")
+	f.expectCondition(v1alpha1.ConditionReady, isFalse, assess.ReasonRewriting, "secrets")
 	f.setMigrationCondition(0, storagemigrationv1.MigrationSucceeded, "done")
 	f.setMigrationCondition(1, storagemigrationv1.MigrationSucceeded, "done")
 	ended := f.now
 	f.advance(time.Minute)
 	f.expectCondition(v1alpha1.ConditionRewritten, isUnknown, assess.ReasonRewriteUnverified,
-		"`bao-kms-manager evidence`", "2026-11-30T06:05:00Z", "2026-11-30T06:06:30Z")
-	f.expectCondition(v1alpha1.ConditionReady, isTrue, string(v1alpha1.RewriteSafe))
+		"`kubectl baokms evidence`", "2026-11-30T06:06:30Z")
+	f.expectCondition(v1alpha1.ConditionReady, isTrue, string(v1alpha1.Steady))
 	r := f.plan.Status.Rewrite
 	if !r.StartedAt.Time.Equal(startedAt) || !r.EndedAt.Time.Equal(ended) || len(r.Resources) != 2 ||
 		r.Resources[0] != (v1alpha1.ResourceRewrite{Resource: "secrets", Migration: f.migrator.Migrations[0].Name,
@@ -93,57 +101,27 @@ func TestRewriteLifecycle(t *testing.T) {
 	}
 }
 
-// Each new key and each new evidenceFrom requires its own migrations.
-func TestRewriteRunsOncePerTrigger(t *testing.T) {
-	checkGoldenMessages(t)
-	f := startMigrations(t, newFixture(t).withRewrite())
-	expectNewRewrite := func(trigger string) {
-		t.Helper()
-		for i := range f.migrator.Migrations {
-			f.setMigrationCondition(i, storagemigrationv1.MigrationSucceeded, "")
-		}
-		f.expectCondition(v1alpha1.ConditionRewritten, isUnknown, assess.ReasonRewriteUnverified)
-		before := f.migrator.Migrations
-		switch trigger {
-		case "rotation":
-			for _, m := range f.nodes {
-				m.active = 4
-			}
-		case "retirement request":
-			f.withRetirement(4)
-		case "lowered minimum":
-			f.minEncryptionVersion = 0
-			f.advance(30 * time.Second)
-			f.minEncryptionVersion = 4
-		}
-		f.evaluate()
-		f.expectCondition(v1alpha1.ConditionRewritten, isFalse, assess.ReasonNotSafe)
-		if f.plan.Status.Rewrite != nil {
-			t.Errorf("after the %s, rewrite status = %+v, want nil", trigger, f.plan.Status.Rewrite)
-		}
-		f.advance(5 * time.Minute)
-		created := f.createMigrations()
-		if len(created) != 2 ||
-			slices.ContainsFunc(before,
-				func(m storagemigrationv1.StorageVersionMigration) bool { return slices.Contains(created, m.Name) }) {
-			t.Errorf("after the %s, created %q, want two new migrations", trigger, created)
-		}
-	}
-	expectNewRewrite("rotation")
-	expectNewRewrite("retirement request")
-	expectNewRewrite("lowered minimum")
-	for i := range f.migrator.Migrations {
-		f.setMigrationCondition(i, storagemigrationv1.MigrationSucceeded, "")
-	}
-	from := f.plan.Status.Retirement.EvidenceFrom
-	if f.plan.Status.Rewrite.StartedAt.Before(from) {
-		t.Errorf("the rewrite started at %s, before evidenceFrom %s", f.plan.Status.Rewrite.StartedAt, from)
-	}
-	f.expectCondition(v1alpha1.ConditionReady, isFalse, string(v1alpha1.RewriteSafe),
-		"spec.retirement.evidence.scans", from.UTC().Format(time.RFC3339))
-	f.submitValidEvidence()
+func TestScanVerifiesRewriteOfOneKey(t *testing.T) {
+	f := startMigrations(t, newFixture(t).withRewrite().withMinimum(3))
+	f.finishMigrations()
+	f.followAdvice()
 	f.expectCondition(v1alpha1.ConditionRewritten, isTrue, assess.ReasonRewriteVerified)
-	f.expectCondition(v1alpha1.ConditionReady, isFalse, string(v1alpha1.AwaitingReview), "spec.retirement.approvedDigest")
+	f.rotate()
+	startMigrations(t, f)
+}
+
+func TestManualRewriteReplacesStuckMigration(t *testing.T) {
+	f := startMigrations(t, newFixture(t).withRewrite())
+	f.advance(5 * time.Minute)
+	f.plan.RecordRewrite(keyHash("", 2), "example.org/things")
+	f.plan.RecordRewrite(keyHash("", 3), "secrets")
+	f.evaluate()
+	f.expectNext(v1alpha1.ActionRewrite, v1alpha1.WaitingForRepair)
+	f.plan.RecordRewrite(keyHash("", 3), "example.org/things")
+	f.evaluate()
+	f.plan.Annotations = nil // a GitOps tool replaces the object
+	f.evaluate()
+	f.expectPhase(v1alpha1.Steady)
 }
 
 func TestFailedMigrationIsRetriedOnlyAfterDeletion(t *testing.T) {
@@ -152,12 +130,13 @@ func TestFailedMigrationIsRetriedOnlyAfterDeletion(t *testing.T) {
 	f.setMigrationCondition(0, storagemigrationv1.MigrationFailed, "3/7 not yet migrated\nthe webhook is gone.")
 	f.expectCondition(v1alpha1.ConditionRewritten, isFalse, assess.ReasonRewriteFailed, "secrets",
 		"`kubectl delete storageversionmigrations "+f.migrator.Migrations[0].Name+"`",
-		"`bao-kms-manager rewrite secrets`", "example.org/things")
+		"`kubectl baokms rewrite secrets`", "example.org/things")
 	f.setMigrationCondition(1, storagemigrationv1.MigrationSucceeded, "")
 	f.advance(10 * time.Minute)
 	if created := f.createMigrations(); created != nil || f.plan.Status.Rewrite.EndedAt == nil {
 		t.Errorf("created %q with status %+v, want no retry and endedAt set", created, f.plan.Status.Rewrite)
 	}
+	f.expectNext(v1alpha1.ActionRetryRewrite, v1alpha1.WaitingForRepair)
 	failed := f.migrator.Migrations[0].Name
 	f.migrator.Migrations = f.migrator.Migrations[1:]
 	f.evaluate()
@@ -168,25 +147,10 @@ func TestFailedMigrationIsRetriedOnlyAfterDeletion(t *testing.T) {
 
 func TestRewriteInProgressWarnsWhenNoLongerSafe(t *testing.T) {
 	checkGoldenMessages(t)
-	for name, c := range map[string]struct {
-		retirement    bool
-		wantInMessage string
-	}{
-		"without a retirement": {false, "`bao-kms-manager evidence`"},
-		"with a retirement":    {true, "below 3"},
-	} {
-		t.Run(name, func(t *testing.T) {
-			f := newFixture(t).withRewrite()
-			if c.retirement {
-				f.withRetirement(3)
-			}
-			startMigrations(t, f)
-			f.nodes["cp-2"].reasons = []string{"status_stale"}
-			f.setMigrationCondition(0, storagemigrationv1.MigrationRunning, "")
-			f.expectCondition(v1alpha1.ConditionRewriteSafe, isFalse, assess.ReasonNotConverged)
-			f.expectCondition(v1alpha1.ConditionRewritten, isFalse, assess.ReasonRewriting, "RewriteSafe", c.wantInMessage)
-		})
-	}
+	f := startMigrations(t, newFixture(t).withRewrite())
+	f.nodes["cp-2"].reasons = []string{"status_stale"}
+	f.setMigrationCondition(0, storagemigrationv1.MigrationRunning, "")
+	f.expectCondition(v1alpha1.ConditionRewritten, isFalse, assess.ReasonRewriting, "RewriteSafe", "`kubectl baokms evidence`")
 }
 
 func TestRewritePreconditions(t *testing.T) {
@@ -199,12 +163,22 @@ func TestRewritePreconditions(t *testing.T) {
 		wantInMessage []string
 		wantCreated   int
 	}{
-		{"not requested", func(f *fixture) { f.plan.Spec.Rewrite = nil }, isUnknown, assess.ReasonNotRequested, nil, 0},
+		{"no metrics", func(f *fixture) { f.nodes["cp-2"].apiServer = nil }, isFalse, assess.ReasonMetricsUnavailable, nil, 0},
+		{"no API and no older version", func(f *fixture) {
+			f.migrator.UnavailableReason = assess.ReasonNoMigrationAPI
+			for _, m := range f.nodes {
+				m.retire(3)
+			}
+		}, isUnknown, assess.ReasonNoOlderVersions, nil, 0},
 		{"no nodes", func(f *fixture) { f.nodes = map[string]*fakeNode{} }, isUnknown, assess.ReasonNoNodes, nil, 0},
-		{"another cluster", func(f *fixture) { f.nodes["cp-2"].remote = true }, isFalse, assess.ReasonRemoteCluster,
-			[]string{"cp-2", "`bao-kms-manager rewrite secrets example.org/things`", "kubeconfig", "spec.rewrite"}, 0},
+		{"one node of another cluster", func(f *fixture) { f.nodes["cp-2"].remote = true }, isUnknown, assess.ReasonRemoteCluster, nil, 0},
+		{"another cluster", func(f *fixture) {
+			for _, m := range f.nodes {
+				m.remote = true
+			}
+		}, isUnknown, assess.ReasonRemoteCluster, []string{"kubectl baokms rewrite secrets example.org/things --plan workload-a"}, 0},
 		{"no API", func(f *fixture) { f.migrator.UnavailableReason = assess.ReasonNoMigrationAPI }, isFalse, assess.ReasonNoMigrationAPI,
-			[]string{"1.37", "StorageVersionMigrator", "`bao-kms-manager rewrite secrets example.org/things`"}, 0},
+			[]string{"1.37", "StorageVersionMigrator", "`kubectl baokms rewrite secrets example.org/things`"}, 0},
 		{"no RBAC permission", func(f *fixture) { f.migrator.UnavailableReason = assess.ReasonMigrationsUnreadable },
 			isFalse, assess.ReasonMigrationsUnreadable, []string{"config/rbac"}, 0},
 		{"an unknown resource", func(f *fixture) {
@@ -222,7 +196,7 @@ func TestRewritePreconditions(t *testing.T) {
 				Spec: storagemigrationv1.StorageVersionMigrationSpec{Resource: metav1.GroupResource{Resource: "secrets"}}}
 			other.Status.Conditions = []metav1.Condition{{Type: string(storagemigrationv1.MigrationSucceeded), Status: isTrue}}
 			f.migrator.Migrations = append(f.migrator.Migrations, other)
-		}, isFalse, assess.ReasonRewriting, []string{"secrets", "example.org/things", "`kubectl get storageversionmigrations`"}, 2},
+		}, isFalse, assess.ReasonMigrationPending, []string{"secrets", "example.org/things", "`kubectl get storageversionmigrations`"}, 2},
 		{"a plan that is being deleted", func(f *fixture) { f.plan.DeletionTimestamp = &metav1.Time{Time: f.now} },
 			isFalse, assess.ReasonNotSafe, nil, 0},
 	} {

@@ -1,6 +1,7 @@
 package assess_test
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -11,9 +12,8 @@ import (
 
 func TestRotationPhases(t *testing.T) {
 	f := newFixture(t)
-	f.plan.Spec.TargetTransitVersion = target(4)
-	f.evaluate()
-	f.expectPhase(v1alpha1.Rotating)
+	f.advance(6 * time.Minute)
+	f.expectPhase(v1alpha1.Steady)
 	step := func(summary string, phase v1alpha1.Phase, version int32) {
 		t.Helper()
 		f.advance(30 * time.Second)
@@ -23,9 +23,9 @@ func TestRotationPhases(t *testing.T) {
 			t.Errorf("unexpected status: summary %s, version %d, hash %q", s.Summary.Nodes, s.ActiveTransitVersion, s.ActiveKeyIDHash)
 		}
 	}
-	for _, name := range []string{"cp-1", "cp-2", "cp-3"} {
+	for i, name := range []string{"cp-1", "cp-2", "cp-3"} {
 		f.nodes[name].observe(4)
-		step("0/3", v1alpha1.Rotating, 3)
+		step(fmt.Sprintf("%d/3", 2-i), v1alpha1.Rotating, 3)
 	}
 	f.nodes["cp-2"].promote()
 	step("1/3", v1alpha1.Rotating, 0)
@@ -36,7 +36,7 @@ func TestRotationPhases(t *testing.T) {
 	since := f.now
 	f.advance(5 * time.Minute)
 	f.expectConvergedSince(since)
-	step("3/3", v1alpha1.RewriteSafe, 4)
+	step("3/3", v1alpha1.Steady, 4)
 	f.advance(5*time.Minute, "cp-2")
 	f.expectPhase(v1alpha1.Observing)
 	if r := f.plan.Status.Summary.Retirement; r != "" {
@@ -47,7 +47,7 @@ func TestRotationPhases(t *testing.T) {
 	}
 }
 
-func TestKeyRegressionDegradesPlan(t *testing.T) {
+func TestKeyRegressionStallsPlan(t *testing.T) {
 	checkGoldenMessages(t)
 	for name, c := range map[string]struct {
 		regress       func(*fakeNode)
@@ -63,14 +63,14 @@ func TestKeyRegressionDegradesPlan(t *testing.T) {
 			c.regress(f.nodes["cp-2"])
 			for range 3 {
 				f.advance(30 * time.Second)
-				f.expectCondition(v1alpha1.ConditionDegraded, isTrue, findCondition(t, &f.plan.Status,
-					v1alpha1.ConditionDegraded).Reason, c.wantInMessage)
+				f.expectCondition(v1alpha1.ConditionStalled, isTrue, findCondition(t, &f.plan.Status,
+					v1alpha1.ConditionStalled).Reason, c.wantInMessage)
 				f.expectPhase(v1alpha1.Degraded)
 			}
 			original.reportedAt = f.now
 			f.nodes["cp-2"] = &original
 			f.advance(30 * time.Second)
-			f.expectCondition(v1alpha1.ConditionDegraded, isFalse, assess.ReasonConsistent)
+			f.expectCondition(v1alpha1.ConditionStalled, isFalse, string(v1alpha1.Settling))
 		})
 	}
 	t.Run("all nodes", func(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/equality"
 
 	"github.com/baokms/baokms/api/v1alpha1"
+	"github.com/baokms/baokms/internal/controller/kmsrotationplan/assess"
 )
 
 func (f *fixture) expectConvergedSince(want time.Time) {
@@ -27,14 +28,14 @@ func TestSettleTimerLifecycle(t *testing.T) {
 	f.evaluate()
 	startedAt := start.Add(time.Second)
 	f.expectConvergedSince(startedAt)
-	f.expectPhase(v1alpha1.Settling)
+	f.expectCondition(v1alpha1.ConditionRewriteSafe, isFalse, assess.ReasonSettling)
 	f.advance(5*time.Minute - 100*time.Millisecond)
 	f.expectConvergedSince(startedAt)
-	f.expectPhase(v1alpha1.Settling)
+	f.expectCondition(v1alpha1.ConditionRewriteSafe, isFalse, assess.ReasonSettling)
 	f.advance(800 * time.Millisecond)
 	f.expectConvergedSince(startedAt)
-	f.expectPhase(v1alpha1.RewriteSafe)
-	f.expectCondition(v1alpha1.ConditionReady, isTrue, "RewriteSafe")
+	f.expectCondition(v1alpha1.ConditionRewriteSafe, isTrue, assess.ReasonSettled)
+	f.expectCondition(v1alpha1.ConditionReady, isTrue, "Steady")
 	f.advance(time.Hour)
 	f.expectConvergedSince(startedAt)
 }
@@ -59,9 +60,6 @@ func TestEventsThatRestartSettleTimer(t *testing.T) {
 		{"a starting node", func(f *fixture) {
 			f.nodes["cp-1"].starting, f.nodes["cp-1"].reasons = true, []string{"starting"}
 		}, func(f *fixture) { f.nodes["cp-1"].starting, f.nodes["cp-1"].reasons = false, nil }, true},
-		{"another target", func(f *fixture) { f.plan.Spec.TargetTransitVersion = target(4) },
-			func(f *fixture) { f.plan.Spec.TargetTransitVersion = nil }, true},
-		{"target set to the active version", func(f *fixture) { f.plan.Spec.TargetTransitVersion = target(3) }, func(f *fixture) {}, false},
 		{"a node that joins", func(f *fixture) { f.addNode("cp-4") }, func(*fixture) {}, true},
 		{"a node that leaves", func(f *fixture) { delete(f.nodes, "cp-2") }, func(*fixture) {}, false},
 		{"a node that is renamed", func(f *fixture) { delete(f.nodes, "cp-2"); f.addNode("node-2") }, func(*fixture) {}, true},
@@ -113,14 +111,14 @@ func TestExpiredStatusRestartsSettleTimer(t *testing.T) {
 	f.expectConvergedSince(start)
 	pauseManager(f, 2*time.Minute+time.Second)
 	f.expectConvergedSince(start.Add(4*time.Minute + time.Second))
-	f.expectPhase(v1alpha1.Settling)
+	f.expectCondition(v1alpha1.ConditionRewriteSafe, isFalse, assess.ReasonSettling)
 	f.advance(5 * time.Minute)
-	f.expectPhase(v1alpha1.RewriteSafe)
+	f.expectCondition(v1alpha1.ConditionRewriteSafe, isTrue, assess.ReasonSettled)
 	pauseManager(f, 20*time.Minute)
 	f.expectConvergedSince(start.Add(4*time.Minute + time.Second))
-	f.expectPhase(v1alpha1.RewriteSafe)
+	f.expectCondition(v1alpha1.ConditionRewriteSafe, isTrue, assess.ReasonSettled)
 	pauseManager(f, 20*time.Minute+time.Second)
-	f.expectPhase(v1alpha1.Settling)
+	f.expectCondition(v1alpha1.ConditionRewriteSafe, isFalse, assess.ReasonSettling)
 }
 
 // If another field manager co-owns convergedSince, the value can outlive an interruption.
@@ -159,14 +157,14 @@ func TestChangingSettleTimeKeepsTimerStart(t *testing.T) {
 	f := newFixture(t)
 	f.evaluate()
 	f.advance(5 * time.Minute)
-	f.expectPhase(v1alpha1.RewriteSafe)
+	f.expectCondition(v1alpha1.ConditionRewriteSafe, isTrue, assess.ReasonSettled)
 	f.plan.Spec.SettleTime.Duration = 10 * time.Minute
 	f.evaluate()
 	f.expectConvergedSince(start)
-	f.expectPhase(v1alpha1.Settling)
+	f.expectCondition(v1alpha1.ConditionRewriteSafe, isFalse, assess.ReasonSettling)
 	f.advance(5 * time.Minute)
 	f.expectConvergedSince(start)
-	f.expectPhase(v1alpha1.RewriteSafe)
+	f.expectCondition(v1alpha1.ConditionRewriteSafe, isTrue, assess.ReasonSettled)
 }
 
 func TestNextIsEarliestStatusChange(t *testing.T) {
@@ -184,7 +182,7 @@ func TestNextIsEarliestStatusChange(t *testing.T) {
 			for _, m := range f.nodes {
 				m.reportedAt = start.Add(-time.Hour)
 			}
-		}, 10 * time.Minute},
+		}, 5 * time.Minute},
 		{"no nodes", func(f *fixture) { f.nodes = nil }, 10 * time.Minute},
 	} {
 		t.Run(c.name, func(t *testing.T) {

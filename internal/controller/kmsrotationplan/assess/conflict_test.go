@@ -10,19 +10,16 @@ import (
 
 func TestAppliedWithoutApproval(t *testing.T) {
 	checkGoldenMessages(t)
-	f := newFixture(t).withRetirement(3)
-	f.evaluate()
-	f.advance(5 * time.Minute)
-	digest := f.submitValidEvidence().Retirement.Digest
+	f := newSettledFixture(t)
+	manifest := f.generate(3, f.scan())
 	f.nodes["cp-2"].retire(3)
 	for range 2 {
 		f.advance(30 * time.Second)
-		f.expectCondition(v1alpha1.ConditionDegraded, isTrue, assess.ReasonAppliedWithoutApproval, "cp-2", "restore-versions")
-		f.expectRetirement(digest, 3, 1, "1/3 applied")
+		f.expectCondition(v1alpha1.ConditionStalled, isTrue, assess.ReasonAppliedWithoutApproval, "cp-2", "restore-versions")
 	}
-	f.approve()
+	f.setRetirement(manifest)
 	f.evaluate()
-	f.expectPhase(v1alpha1.Applying)
+	f.expectApplyOn("cp-1")
 }
 
 func TestStaleCacheIsNotTreatedAsRegression(t *testing.T) {
@@ -39,15 +36,15 @@ func TestStaleCacheIsNotTreatedAsRegression(t *testing.T) {
 	old.Plan, old.Now = f.plan.DeepCopy(), f.now
 	f.evaluateInput(old)
 	f.expectCondition(v1alpha1.ConditionNodesReporting, isFalse, assess.ReasonReportsUnusable)
-	f.expectCondition(v1alpha1.ConditionDegraded, isUnknown, assess.ReasonNodesNotReporting)
+	f.expectCondition(v1alpha1.ConditionStalled, isFalse, string(v1alpha1.Observing))
 }
 
 // The most severe conflict supplies the reason, and the message includes all of them.
-func TestDegradedReportsAllConflicts(t *testing.T) {
+func TestStalledReportsAllConflicts(t *testing.T) {
 	checkGoldenMessages(t)
 	f := newApprovedFixture(t)
 	m := f.nodes["cp-2"]
 	m.keySeed, m.generation, m.history = "other", 2, "other"
 	f.advance(30 * time.Second)
-	f.expectCondition(v1alpha1.ConditionDegraded, isTrue, assess.ReasonNodesDiverged, "cp-2 (version 3")
+	f.expectCondition(v1alpha1.ConditionStalled, isTrue, assess.ReasonNodesDiverged, "cp-2 (version 3")
 }
