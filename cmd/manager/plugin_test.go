@@ -14,7 +14,7 @@ import (
 func TestPluginHasOnlyClientCommands(t *testing.T) {
 	for args, want := range map[string]int{
 		"--help": cli.ExitOK, "status --help": cli.ExitOK, "rewrite --help": cli.ExitOK, "evidence --help": cli.ExitOK,
-		"run": cli.ExitUsage, "node-reporter": cli.ExitUsage, "openbao": cli.ExitUsage,
+		"retire --help": cli.ExitOK, "run": cli.ExitUsage, "node-reporter": cli.ExitUsage, "openbao": cli.ExitUsage,
 	} {
 		var output bytes.Buffer
 		a := &app{stdout: &output, stderr: &output, getenv: func(string) string { return "" }, isPlugin: true}

@@ -209,7 +209,7 @@ func TestKMSServiceDoesNotImportBackend(t *testing.T) {
 // types.
 func TestControllerDecisionLogicIsPure(t *testing.T) {
 	for path, p := range listPackages(t, false,
-		"./internal/controller/kmsrotationplan/approval", "./internal/controller/kmsrotationplan/assess",
+		"./internal/controller/kmsrotationplan/assess",
 		"./internal/controller/openbaocluster/decide", "./internal/controller/openbaocluster/render",
 	) {
 		for _, imported := range p.Imports {
