@@ -110,9 +110,9 @@ func TestAPIDoesNotImportInternalPackages(t *testing.T) {
 	}
 }
 
-// The provider links api/report.
-func TestReportAPIDoesNotImportKubernetes(t *testing.T) {
-	for _, p := range listPackages(t, false, "./api/report/...") {
+// The provider links these packages.
+func TestSharedAPIsDoNotImportKubernetes(t *testing.T) {
+	for _, p := range listPackages(t, false, "./api/report/...", "./api/retirement", "./internal/planfile") {
 		assertNoDependency(t, p, "k8s.io", "sigs.k8s.io")
 	}
 }
@@ -209,7 +209,7 @@ func TestKMSServiceDoesNotImportBackend(t *testing.T) {
 // types.
 func TestControllerDecisionLogicIsPure(t *testing.T) {
 	for path, p := range listPackages(t, false,
-		"./internal/controller/kmsrotationplan/approval", "./internal/controller/kmsrotationplan/assess",
+		"./internal/controller/kmsrotationplan/assess",
 		"./internal/controller/openbaocluster/decide", "./internal/controller/openbaocluster/render",
 	) {
 		for _, imported := range p.Imports {
