@@ -107,7 +107,7 @@ func (r encryptionRule) canMatchName(name string) bool {
 	if r.pattern.Resource == name {
 		return isBuiltInGroup || r.covered
 	}
-	return r.pattern.Resource == "*" && isBuiltInGroup && r.covered
+	return r.pattern.Resource == "*" && r.covered
 }
 
 // omitsGroup reports whether a resource has no rule, but a rule lists its name without a group.

@@ -12,6 +12,7 @@ import (
 	"io"
 	"os"
 	"slices"
+	"syscall"
 )
 
 var (
@@ -209,10 +210,29 @@ func unlinkAndFill(ctx context.Context, file *os.File, r io.Reader, progress Pro
 		} else if err != nil {
 			return fmt.Errorf("copying the input to TMPDIR: %w", err)
 		}
+		if err := checkFreeSpace(file); err != nil {
+			return err
+		}
 		total += n
 		progress.report(total, 0)
 	}
 	return ctx.Err()
+}
+
+var errTempSpace = errors.New("the file system of TMPDIR is almost full; set TMPDIR to a directory with room for the " +
+	"uncompressed database")
+
+// checkFreeSpace keeps a temporary copy from filling its file system, which etcd may share. The
+// size of a pipe or an archive's contents is not known in advance.
+func checkFreeSpace(file *os.File) error {
+	var stat syscall.Statfs_t
+	if err := syscall.Fstatfs(int(file.Fd()), &stat); err != nil {
+		return wrapTempError(err)
+	}
+	if stat.Bavail < stat.Blocks/20 && stat.Bavail*uint64(stat.Bsize) < 1<<30 {
+		return errTempSpace
+	}
+	return nil
 }
 
 // archiveReader reports the errors of a decompressor as errCorruptArchive.

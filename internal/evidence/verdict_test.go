@@ -61,6 +61,7 @@ func TestVerdict(t *testing.T) {
 		"events":                    {cover("events"), "/registry/events/a/b", plain, "Failed live"},
 		"group wildcard":            {cover("'*.apps'"), "/registry/deployments/a/b", plain, "Failed live"},
 		"wildcard of other group":   {cover("'*.'"), "/registry/deployments/a/b", plain, "Passed"},
+		"aggregated, wildcard":      {cover("'*.route.openshift.io'"), "/registry/routes/a/b", plain, "Failed live"},
 		"future built-in resource":  {cover("'*.apps'"), "/registry/futuresets/a/b", plain, "Failed live"},
 		"custom resource":           {cover("things.example.org"), "/registry/example.org/things/b", []byte("{}"), "Failed live"},
 		"custom resource, wildcard": {cover("'*.*'"), "/registry/example.org/things/b", []byte("{}"), "Failed live"},

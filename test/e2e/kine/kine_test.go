@@ -24,7 +24,7 @@ func TestSQLite(t *testing.T) {
 	testEncryptionAndCleanup(t, c, "kine-rebuild-sqlite")
 
 	backup := filepath.Join(t.TempDir(), "backup.db")
-	c.db.runSQL(t, strings.ReplaceAll(readDocumentedSQL(t, "kine-backup"), "/root/state-backup.db", backup))
+	c.db.runSQL(t, strings.ReplaceAll(readDocumentedSQL(t, "kine-backup"), "/var/lib/rancher/k3s/server/db/state-backup.db", backup))
 	if files := findMarker(t, backup); len(files) > 0 {
 		t.Error("the new backup contains plaintext")
 	}

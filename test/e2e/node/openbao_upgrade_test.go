@@ -187,7 +187,9 @@ func (f *fixture) testPolicyReconciliation(socket string) {
 	backdate("retryAfter")
 	backdate("retryAfter")
 	// Behavior 39: one Event for PolicyReconciliationReady and one for Degraded.
-	countEvents := func() int { return strings.Count(f.run("kubectl get events --field-selector reason=ApprovalMissing -o name"), "\n") }
+	countEvents := func() int {
+		return strings.Count(f.run("kubectl get events --field-selector reason=ApprovalMissing -o name"), "\n")
+	}
 	f.waitFor("the Events to be recorded", func() bool { return countEvents() >= 2 })
 	if got := countEvents(); got != 2 {
 		f.t.Errorf("repeated identical failures produced %d Events, want 2", got)
