@@ -5,7 +5,6 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -81,7 +80,7 @@ func (rc *reconciliation) loadPreviousTLSSecrets(ctx context.Context) error {
 			if client.IgnoreNotFound(err) != nil {
 				return err
 			}
-			rc.tlsData[certs.CA] = slices.Concat(rc.tlsData[certs.CA], old.Data[certs.CA])
+			rc.tlsData[certs.CA] = certs.JoinPEM(rc.tlsData[certs.CA], old.Data[certs.CA])
 		}
 	}
 	return nil

@@ -260,3 +260,44 @@ func TestPreviousTLSSecretRemainsTrusted(t *testing.T) {
 		})
 	}
 }
+
+// Some issuers, including OpenBao's PKI engine, omit the newline after a certificate.
+func TestSwitchToTLSSecretWithoutFinalNewline(t *testing.T) {
+	rc := newDeployedReconciliation(t)
+	secrets := map[string]map[string][]byte{}
+	for _, name := range []string{"bao-tls", "external"} {
+		_, data := issueCertificate(t)
+		data[certs.CA] = bytes.TrimSpace(data[certs.CA])
+		secrets[name] = data
+		secret := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: "keys", Name: name}, Data: data}
+		if err := rc.client.Create(t.Context(), secret); err != nil {
+			t.Fatal(err)
+		}
+	}
+	rc.cluster.Spec.TLS = v1alpha1.TLS{Mode: v1alpha1.TLSSecret, SecretName: "external"}
+	if err := rc.reconcileTLS(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	for name, data := range secrets {
+		data[certs.CA] = rc.tlsData[certs.CA]
+		if _, err := certs.ValidateServing(data, "bao.keys.svc", time.Now()); err != nil {
+			t.Errorf("the controller does not trust Secret %s: %v", name, err)
+		}
+	}
+}
+
+func TestRotateRestoredCAWithoutFinalNewline(t *testing.T) {
+	data, _ := issueCertificate(t)
+	data[certs.Cert] = bytes.TrimSpace(data[certs.Cert])
+	rc := newTestReconciliation(t, &v1alpha1.OpenBaoCluster{}, &corev1.Secret{
+		ObjectMeta: metav1.ObjectMeta{Name: "bao-ca", Annotations: map[string]string{annotationReplaceCA: "48h"}},
+		Type:       corev1.SecretTypeTLS,
+		Data:       data,
+	})
+	if err := rc.reconcileTLS(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := certs.ValidateServing(rc.tlsData, "bao.keys.svc", time.Now()); err != nil {
+		t.Errorf("the bundle for clients is unusable: %v", err)
+	}
+}

@@ -6,6 +6,7 @@
 package certs
 
 import (
+	"bytes"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
@@ -110,7 +111,7 @@ func NextCAPublishedAt(caSecret map[string][]byte) time.Time {
 // least one DNS name or IP address. The existing certificate is reissued if its CA or names differ,
 // less than a third of its lifetime remains, or it is not yet valid.
 func EnsureServing(existing, caSecret map[string][]byte, names []string, now time.Time) (map[string][]byte, error) {
-	bundle := slices.Concat(caSecret[Cert], caSecret[nextCert], caSecret[oldCert])
+	bundle := JoinPEM(caSecret[Cert], caSecret[nextCert], caSecret[oldCert])
 	signer, err := parseKeyPair(caSecret[Cert], caSecret[Key])
 	if err != nil {
 		return nil, fmt.Errorf("invalid CA: %w", err)
@@ -137,6 +138,19 @@ func EnsureServing(existing, caSecret map[string][]byte, names []string, now tim
 	}
 	cert, key, err := issueCertificate(template, signer, signingKey.PrivateKey)
 	return map[string][]byte{Cert: cert, Key: key, CA: bundle}, err
+}
+
+// JoinPEM concatenates PEM files. It adds a missing final newline, without which a parser would
+// skip both adjacent blocks.
+func JoinPEM(files ...[]byte) []byte {
+	var joined []byte
+	for _, file := range files {
+		joined = append(joined, file...)
+		if len(file) > 0 && !bytes.HasSuffix(file, []byte("\n")) {
+			joined = append(joined, '\n')
+		}
+	}
+	return joined
 }
 
 // ValidateServing checks that a Secret contains a certificate that is valid for name and chains to
