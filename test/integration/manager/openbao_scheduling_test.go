@@ -59,6 +59,20 @@ func TestVoterPlacement(t *testing.T) {
 			g.Expect(placements).To(test.want, name)
 		})
 	}
+
+	// Every node now has a voter whose required anti-affinity must not repel a voter that opts out.
+	c := &v1alpha1.OpenBaoCluster{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "default"}}
+	c.Spec.Version, c.Spec.Pods.AntiAffinity = "2.7.2", v1alpha1.AntiAffinityPreferred
+	pods := cluster.CoreV1().Pods(c.Namespace)
+	pod, err := pods.Create(t.Context(), newVoterPod(c, 4), metav1.CreateOptions{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, func(g gomega.Gomega) {
+		current, err := pods.Get(t.Context(), pod.Name, metav1.GetOptions{})
+		g.Expect(err).NotTo(gomega.HaveOccurred())
+		g.Expect(current.Spec.NodeName).NotTo(gomega.BeEmpty(), "conditions: %v", current.Status.Conditions)
+	})
 }
 
 // startScheduler uses a separate API server, so that it does not see the pods and nodes of other tests.

@@ -15,6 +15,10 @@ import (
 // replace nor remount those.
 const extraVolumePrefix = "extra-"
 
+// labelSharesNode marks the pods that opted out of required anti-affinity. The scheduler also enforces
+// the terms of running pods, so those must exempt such a pod or an opt-out could never be rolled out.
+const labelSharesNode = "kms.baokms.io/shares-node"
+
 // addMetadata adds labels and annotations to object without overwriting existing keys.
 func addMetadata(object *metav1.ObjectMeta, extraLabels, extraAnnotations map[string]string) {
 	if len(extraLabels) > 0 {
@@ -89,6 +93,9 @@ func newServerAffinity(c *v1alpha1.OpenBaoCluster, role string) *corev1.Affinity
 	anti := cmp.Or(affinity.PodAntiAffinity, &corev1.PodAntiAffinity{})
 	term := corev1.PodAffinityTerm{TopologyKey: corev1.LabelHostname, LabelSelector: &metav1.LabelSelector{MatchLabels: selector(c, role)}}
 	if role == roleVoter && c.Spec.Pods.AntiAffinity != v1alpha1.AntiAffinityPreferred {
+		term.LabelSelector.MatchExpressions = []metav1.LabelSelectorRequirement{
+			{Key: labelSharesNode, Operator: metav1.LabelSelectorOpDoesNotExist},
+		}
 		anti.RequiredDuringSchedulingIgnoredDuringExecution = append(anti.RequiredDuringSchedulingIgnoredDuringExecution, term)
 	} else {
 		anti.PreferredDuringSchedulingIgnoredDuringExecution = append(anti.PreferredDuringSchedulingIgnoredDuringExecution,

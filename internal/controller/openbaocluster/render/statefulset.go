@@ -97,6 +97,9 @@ func newPodTemplate(c *v1alpha1.OpenBaoCluster, desired DesiredState, role strin
 	applyPodSettings(c, &template)
 	applyServerSettings(c, &template.Spec, &template.Spec.Containers[0])
 	template.Spec.Affinity = newServerAffinity(c, role)
+	if c.Spec.Pods.AntiAffinity == v1alpha1.AntiAffinityPreferred {
+		template.Labels[labelSharesNode] = "true"
+	}
 	return template
 }
 

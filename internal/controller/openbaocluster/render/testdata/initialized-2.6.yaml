@@ -241,7 +241,7 @@ spec:
       annotations:
         kms.baokms.io/image: openbao/openbao:2.6.2
         kms.baokms.io/previous-seal-key: "2026"
-        kms.baokms.io/revision: 2ad1d2fc55e5db8e
+        kms.baokms.io/revision: c6cd607a3341b77b
         kms.baokms.io/seal-key: "2027"
         kms.baokms.io/seal-type: static
         kms.baokms.io/version: 2.6.2
@@ -256,6 +256,9 @@ spec:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
           - labelSelector:
+              matchExpressions:
+              - key: kms.baokms.io/shares-node
+                operator: DoesNotExist
               matchLabels:
                 kms.baokms.io/openbao: bao
                 kms.baokms.io/role: voter
@@ -446,7 +449,7 @@ spec:
       annotations:
         kms.baokms.io/image: openbao/openbao:2.6.2
         kms.baokms.io/previous-seal-key: "2026"
-        kms.baokms.io/revision: 2ad1d2fc55e5db8e
+        kms.baokms.io/revision: c6cd607a3341b77b
         kms.baokms.io/seal-key: "2027"
         kms.baokms.io/seal-type: static
         kms.baokms.io/version: 2.6.2

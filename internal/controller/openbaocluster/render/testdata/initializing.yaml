@@ -287,7 +287,7 @@ spec:
       annotations:
         kms.baokms.io/image: openbao/openbao:2.7.2
         kms.baokms.io/previous-seal-key: "2026"
-        kms.baokms.io/revision: ef6913c0c0ac9ab1
+        kms.baokms.io/revision: 60db11b2e2d22ce6
         kms.baokms.io/seal-key: "2027"
         kms.baokms.io/seal-type: static
         kms.baokms.io/version: 2.7.2
@@ -302,6 +302,9 @@ spec:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
           - labelSelector:
+              matchExpressions:
+              - key: kms.baokms.io/shares-node
+                operator: DoesNotExist
               matchLabels:
                 kms.baokms.io/openbao: bao
                 kms.baokms.io/role: voter
@@ -470,7 +473,7 @@ spec:
       annotations:
         kms.baokms.io/image: openbao/openbao:2.7.2
         kms.baokms.io/previous-seal-key: "2026"
-        kms.baokms.io/revision: ef6913c0c0ac9ab1
+        kms.baokms.io/revision: 60db11b2e2d22ce6
         kms.baokms.io/seal-key: "2027"
         kms.baokms.io/seal-type: static
         kms.baokms.io/version: 2.7.2
