@@ -113,6 +113,42 @@ func TestStepDownsAreLimited(t *testing.T) {
 	}
 }
 
+func TestRevisionIsRolledBackIfNoVoterTakesOver(t *testing.T) {
+	standby := &healthResult{HealthResponse: api.HealthResponse{Initialized: true, Standby: true, ClusterID: "original", Version: "2.7.2"}}
+	active := &healthResult{HealthResponse: standby.HealthResponse}
+	active.Standby = false
+	for name, test := range map[string]struct {
+		elapsed   time.Duration
+		lastVoter *healthResult
+		want      decide.Action
+	}{
+		"election in progress":              {time.Minute, standby, decide.NoAction},
+		"only standbys":                     {3 * time.Minute, standby, decide.Restart},
+		"active node denies the controller": {3 * time.Minute, active, decide.NoAction},
+		"unreachable voter":                 {3 * time.Minute, &healthResult{err: context.DeadlineExceeded}, decide.NoAction},
+	} {
+		rc := newDeployedReconciliation(t)
+		rc.cluster.Spec.Metrics = true
+		rc.revisions.update = render.NewRevision(rc.cluster, render.DesiredState{})
+		for _, pod := range []string{"bao-1", "bao-2"} {
+			rc.observed.pods[pod].Annotations = rc.revisions.update.Voter.Annotations
+		}
+		rc.recordStepDown("bao-0")
+		rc.markFalse(v1alpha1.ConditionAvailable, reasonNoLeader, "")
+		rc.observed.raft, rc.observed.clusterID = nil, "original"
+		rc.observed.health = map[string]*healthResult{"bao-0": standby, "bao-1": standby, "bao-2": test.lastVoter}
+		now := rc.cluster.Status.LeaderTransfer.LastAttemptTime.Add(test.elapsed)
+		rc.now = func() time.Time { return now }
+
+		desired := &render.DesiredState{}
+		step := rc.planNextStep(desired)
+		rc.selectTemplates(desired, step)
+		if step.Action != test.want || desired.UpdateVoters || step.Action == decide.Restart && step.Ordinal == 0 {
+			t.Errorf("%s: step = %+v, want action %q on an updated voter, with the last good template", name, step, test.want)
+		}
+	}
+}
+
 func TestPruningKeepsLastGoodConfiguration(t *testing.T) {
 	rc := newDeployedReconciliation(t)
 	rc.cluster.Spec.Metrics = true
