@@ -34,6 +34,9 @@ func (rc *reconciliation) reconcileSeal(ctx context.Context) error {
 	}
 	c := rc.cluster
 	rc.recordSealStatus(ctx)
+	if err := rc.saveSealFingerprints(ctx); err != nil {
+		return err
+	}
 	switch {
 	case c.Status.Seal == nil:
 		rc.setCondition(v1alpha1.ConditionSealReady, metav1.ConditionUnknown, reasonPending, "No leader has reported its seal status yet.")

@@ -3,9 +3,11 @@ package openbaocluster
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"maps"
 	"slices"
 
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 
 	"github.com/baokms/baokms/api/v1alpha1"
@@ -14,6 +16,10 @@ import (
 )
 
 const staticSealKeyBytes = 32
+
+// annotationSealFingerprints on the voter StatefulSet holds status.seal.fingerprints as JSON. Running
+// pods can outlive the status, for example if the OpenBaoCluster is re-created.
+const annotationSealFingerprints = "kms.baokms.io/seal-fingerprints"
 
 // validatedSeal is a seal configuration with which a new pod is expected to unseal.
 type validatedSeal struct {
@@ -89,8 +95,9 @@ func (rc *reconciliation) checkStaticSeal(ctx context.Context, static *v1alpha1.
 		}
 		fingerprints[id] = digest(string(data[id]))
 	}
+	status := rc.recordedSeal()
 	for _, id := range rc.sealKeysInUse() {
-		switch recorded := rc.cluster.Status.Seal.Fingerprints[id]; {
+		switch recorded := status.Fingerprints[id]; {
 		case fingerprints[id] == "":
 			return nil, newInitWait(reasonSealKeyInUse,
 				"Seal key %s is still in use. Keep it in spec.seal.static as key or previousKey.", id), nil
@@ -102,10 +109,40 @@ func (rc *reconciliation) checkStaticSeal(ctx context.Context, static *v1alpha1.
 	return &validatedSeal{fingerprints: fingerprints}, nil, nil
 }
 
+// recordedSeal returns status.seal, or only the saved fingerprints if the status was lost. It returns
+// nil if neither exists.
+func (rc *reconciliation) recordedSeal() *v1alpha1.SealStatus {
+	if rc.cluster.Status.Seal != nil || rc.observed.voters == nil {
+		return rc.cluster.Status.Seal
+	}
+	saved := &v1alpha1.SealStatus{}
+	if json.Unmarshal([]byte(rc.observed.voters.Annotations[annotationSealFingerprints]), &saved.Fingerprints) != nil {
+		return nil
+	}
+	return saved
+}
+
+// saveSealFingerprints updates annotationSealFingerprints.
+func (rc *reconciliation) saveSealFingerprints(ctx context.Context) error {
+	status, set := rc.cluster.Status.Seal, rc.observed.voters
+	if status == nil || len(status.Fingerprints) == 0 || set == nil {
+		return nil
+	}
+	encoded, err := json.Marshal(status.Fingerprints)
+	if err != nil || set.Annotations[annotationSealFingerprints] == string(encoded) {
+		return err
+	}
+	err = rc.writer.Annotate(ctx, set, annotationSealFingerprints, string(encoded))
+	if apierrors.IsConflict(err) || apierrors.IsNotFound(err) {
+		return nil // The concurrent change triggers another reconciliation.
+	}
+	return err
+}
+
 // sealKeysInUse returns the IDs of the static keys that may wrap the root key. They include the current
 // key of every pod, because a new leader rewraps the root key by itself if recovery keys exist.
 func (rc *reconciliation) sealKeysInUse() []string {
-	status := rc.cluster.Status.Seal
+	status := rc.recordedSeal()
 	if status == nil {
 		return nil // No configuration is known to work, so allow corrections.
 	}
@@ -131,7 +168,7 @@ func (rc *reconciliation) hasUnprovenSealKey() bool {
 	if lastGood == nil {
 		return false
 	}
-	for id := range rc.cluster.Status.Seal.Fingerprints {
+	for id := range rc.recordedSeal().Fingerprints {
 		if id != lastGood.Voter.Annotations[render.AnnotationSealKey] && id != lastGood.Voter.Annotations[render.AnnotationPreviousSealKey] {
 			return true
 		}

@@ -179,6 +179,22 @@ func TestUnusableSealBlocksRestarts(t *testing.T) {
 	}
 }
 
+func TestOverwrittenSealKeyIsDetectedAfterStatusLoss(t *testing.T) {
+	f := newSealFixture(t)
+	f.must(f.client.Create(t.Context(), f.observed.voters))
+	f.reconcileTwice()
+	f.must(f.client.Get(t.Context(), client.ObjectKeyFromObject(f.observed.voters), f.observed.voters))
+
+	f.cluster.Status.Seal = nil
+	f.secret.Data["old"][0]++
+	f.must(f.client.Update(t.Context(), f.secret))
+	f.expectSeal(metav1.ConditionFalse, reasonSealKeyChanged, 0)
+
+	f.secret.Data["old"][0]--
+	f.must(f.client.Update(t.Context(), f.secret))
+	f.expectSeal(metav1.ConditionTrue, reasonSealValid, 0)
+}
+
 func TestUnusableCertificateBlocksRestarts(t *testing.T) {
 	f := newSealFixture(t)
 	before := f.restartsBlocked
