@@ -29,6 +29,7 @@ It prints the outcome as JSON.`,
 	}
 	storeOptions := addStoreFlags(cmd)
 	clusterID := cmd.Flags().String("cluster-id", "", "`ID` of the cluster")
+	owner := cmd.Flags().String("owner", "", "ignore backups whose owner is not this `ID`")
 	dir := cmd.Flags().String("work-dir", "", "empty working `directory`")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if *clusterID == "" || *dir == "" {
@@ -38,7 +39,7 @@ It prints the outcome as JSON.`,
 			if err := drill.CopyExecutable(*dir); err != nil {
 				return snapshot.Result{}, err
 			}
-			return drill.Prepare(cmd.Context(), store, *clusterID, *dir)
+			return drill.Prepare(cmd.Context(), store, *clusterID, *owner, *dir)
 		})
 	}
 	return cmd

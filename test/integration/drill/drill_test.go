@@ -143,7 +143,7 @@ func (b *backup) prepare(t *testing.T, archive []byte) (drill.Options, error) {
 		StepTimeout:    2 * time.Minute,
 		Log:            t.Output(),
 	}
-	_, err = drill.Prepare(t.Context(), store, b.clusterID, o.Dir)
+	_, err = drill.Prepare(t.Context(), store, b.clusterID, "production", o.Dir)
 	return o, err
 }
 
@@ -173,6 +173,24 @@ func TestDrillOutcomes(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A restored copy has the same cluster ID, so its backups could hide that the original's are unusable.
+func TestDrillIgnoresBackupsOfRestoredCopy(t *testing.T) {
+	t.Parallel()
+	g, b := gomega.NewWithT(t), newBackup(t)
+	store, err := snapshot.StoreOptions{Dir: t.TempDir()}.Open()
+	g.Expect(err).NotTo(gomega.HaveOccurred())
+	names := map[string]string{}
+	for second, owner := range []string{"production", "production", "rehearsal"} {
+		names[owner] = snapshot.Backup{ClusterID: b.clusterID, Time: time.Unix(int64(second), 0)}.Name()
+		for suffix, content := range map[string][]byte{"": b.archive, ".json": fmt.Appendf(nil, `{"owner": %q}`, owner)} {
+			g.Expect(store.Put(t.Context(), names[owner]+suffix, bytes.NewReader(content), int64(len(content)))).To(gomega.Succeed())
+		}
+	}
+	g.Expect(drill.Prepare(t.Context(), store, b.clusterID, "production", t.TempDir())).To(gomega.HaveField("File", names["production"]))
+	_, err = drill.Prepare(t.Context(), store, b.clusterID, "other", t.TempDir())
+	g.Expect(err).To(gomega.MatchError(snapshot.ErrNotFound))
 }
 
 // Each safeguard must suffice without the other.

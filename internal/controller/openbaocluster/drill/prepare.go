@@ -28,15 +28,12 @@ var (
 	excludedPrefixes = []string{"core/audit", "core/local-audit", "core/leader/", "core/lock", "core/namespaces/"}
 )
 
-// Prepare downloads and verifies a cluster's newest backup, and writes a sanitized copy to dir.
-func Prepare(ctx context.Context, store snapshot.Store, clusterID, dir string) (snapshot.Result, error) {
-	backups, err := snapshot.List(ctx, store)
+// Prepare downloads and verifies a cluster's newest backup, and writes a sanitized copy to dir. It
+// ignores the backups of other owners.
+func Prepare(ctx context.Context, store snapshot.Store, clusterID, owner, dir string) (snapshot.Result, error) {
+	backup, err := snapshot.FindNewestOwned(ctx, store, clusterID, owner)
 	if err != nil {
 		return snapshot.Result{}, err
-	}
-	backup, ok := snapshot.Newest(backups, clusterID)
-	if !ok {
-		return snapshot.Result{}, fmt.Errorf("%w for cluster %s", snapshot.ErrNotFound, clusterID)
 	}
 	archive, err := os.CreateTemp("", "snapshot-")
 	if err != nil {

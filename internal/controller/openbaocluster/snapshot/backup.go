@@ -79,6 +79,29 @@ func Newest(backups []Backup, clusterID string) (Backup, bool) {
 	return Backup{}, false
 }
 
+// FindNewestOwned returns a cluster's newest backup, skipping those whose manifest names another owner,
+// such as a restored copy of the cluster. An empty owner matches every backup. The error wraps
+// ErrNotFound if there is none.
+func FindNewestOwned(ctx context.Context, store Store, clusterID, owner string) (Backup, error) {
+	backups, err := List(ctx, store)
+	if err != nil {
+		return Backup{}, err
+	}
+	for _, backup := range slices.Backward(backups) {
+		if backup.ClusterID != clusterID {
+			continue
+		}
+		manifest, err := readManifest(ctx, store, backup)
+		if err != nil {
+			return Backup{}, err
+		}
+		if owner == "" || manifest.Owner == "" || manifest.Owner == owner {
+			return backup, nil
+		}
+	}
+	return Backup{}, fmt.Errorf("%w for cluster %s and owner %q; take a snapshot", ErrNotFound, clusterID, owner)
+}
+
 // Download copies a backup to an empty file, verifies it and rewinds the file. The error wraps
 // ErrCorrupt if a checksum does not match. A backup without a manifest is verified only against the
 // checksums in its archive, and the returned manifest is empty.
