@@ -165,6 +165,10 @@ type KMSKeyStatus struct {
 	Exists bool `json:"exists"`
 	// LatestVersion is the key's latest version when it was last found, or 0 if it was never found.
 	LatestVersion int64 `json:"latestVersion"`
+	// LostVersion is the highest version that was observed earlier, if it exceeds latestVersion.
+	//
+	// +optional
+	LostVersion int64 `json:"lostVersion,omitempty"`
 	// BackedUpVersion is the latest version known to be in a verified snapshot, or 0 if none is.
 	BackedUpVersion int64 `json:"backedUpVersion"`
 	// BackupPendingSince is when the controller first observed a version without a backup. It is

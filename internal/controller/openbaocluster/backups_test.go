@@ -169,6 +169,33 @@ func TestNewKeyVersionTriggersSnapshot(t *testing.T) {
 	f.expectCondition(t, v1alpha1.ConditionKMSKeysReady, metav1.ConditionTrue, reasonKeysBackedUp)
 }
 
+func TestLostKeyVersionDegradesCluster(t *testing.T) {
+	for name, resolve := range map[string]func(*backupFixture){
+		"restored version": func(f *backupFixture) { f.setKeyVersion(2, "200") },
+		"accepted loss": func(f *backupFixture) {
+			keys := f.cluster.Spec.KMSKeys
+			f.cluster.Spec.KMSKeys = nil
+			f.reconcile()
+			f.cluster.Spec.KMSKeys = keys
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newBackupFixture(t)
+			f.cluster.Spec.Snapshots = nil
+			f.setKeyVersion(2, "200")
+			f.reconcile()
+			f.setKeyVersion(1, "100")
+			for range 2 {
+				f.reconcile()
+				f.expectDegraded(reasonKeyVersionLost, "transit/a")
+			}
+			resolve(f)
+			f.reconcile()
+			f.expectCondition(t, v1alpha1.ConditionKMSKeysReady, metav1.ConditionTrue, reasonKeysExist)
+		})
+	}
+}
+
 func TestUnrelatedSnapshotDoesNotCountAsBackup(t *testing.T) {
 	for name, change := range map[string]func(*backupFixture){
 		"re-created key":     func(f *backupFixture) { f.setKeyVersion(1, "200") },

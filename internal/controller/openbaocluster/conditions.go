@@ -80,6 +80,7 @@ const (
 	reasonBackupCheckFailed = "BackupCheckFailed"
 	reasonRestoreFailed     = "RestoreFailed"
 	reasonKeyMissing        = "KeyMissing"
+	reasonKeyVersionLost    = "KeyVersionLost"
 	reasonKeyNotBackedUp    = "KeyNotBackedUp"
 )
 
@@ -230,6 +231,7 @@ var requiresIntervention = map[string]bool{
 	reasonBackupCheckFailed:      true,
 	reasonRestoreFailed:          true,
 	reasonKeyMissing:             true,
+	reasonKeyVersionLost:         true,
 	reasonKeyNotBackedUp:         true,
 	reasonDataLost:               true,
 	reasonRootTokenLost:          true,

@@ -89,7 +89,11 @@ func (rc *reconciliation) findKeyStatus(key v1alpha1.KMSKey) v1alpha1.KMSKeyStat
 
 // withLatestVersion updates the status of an existing key by comparing it with the last snapshot.
 func (rc *reconciliation) withLatestVersion(status v1alpha1.KMSKeyStatus, latest snapshot.KeyVersion) v1alpha1.KMSKeyStatus {
-	status.Exists, status.LatestVersion = true, latest.Version
+	highest := max(status.LatestVersion, status.LostVersion)
+	status.Exists, status.LatestVersion, status.LostVersion = true, latest.Version, 0
+	if highest > latest.Version {
+		status.LostVersion = highest
+	}
 	switch last := rc.cluster.Status.LastSnapshot; {
 	case rc.cluster.Spec.Snapshots == nil:
 		status.BackedUpVersion, status.BackupPendingSince = 0, nil
@@ -115,6 +119,8 @@ func (rc *reconciliation) setKeysCondition() {
 	for _, problem := range []struct{ reason, format string }{
 		{reasonKeyMissing, "Keys are missing from OpenBao: %s. Data that they encrypted is unreadable until you restore a backup; " +
 			"see docs/openbao/restore.md. Create a key only if no provider has used it."},
+		{reasonKeyVersionLost, "Keys have a lower version than before: %s. Data that the lost versions encrypted is unreadable " +
+			"until you restore a backup that has them. Do not rotate these keys; see docs/openbao/troubleshoot.md."},
 		{reasonKeyNotBackedUp, "Providers may be using key versions that have no backup: %s. Check the SnapshotsReady " +
 			"condition and the snapshot Jobs; see docs/openbao/backup.md."},
 		{reasonKeyBackupPending, "Waiting for a snapshot of the latest version of %s."},
@@ -153,6 +159,8 @@ func (rc *reconciliation) classifyKey(key v1alpha1.KMSKeyStatus) string {
 		return reasonKeyMissing
 	case !key.Exists:
 		return reasonKeyNotCreated
+	case key.LostVersion > 0:
+		return reasonKeyVersionLost
 	case key.BackupPendingSince == nil:
 		return ""
 	case rc.now().Sub(key.BackupPendingSince.Time) > keyBackupDeadline:

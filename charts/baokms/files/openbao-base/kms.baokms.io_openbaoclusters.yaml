@@ -3784,6 +3784,11 @@ spec:
                         it was last found, or 0 if it was never found.
                       format: int64
                       type: integer
+                    lostVersion:
+                      description: LostVersion is the highest version that was observed
+                        earlier, if it exceeds latestVersion.
+                      format: int64
+                      type: integer
                     mountPath:
                       description: MountPath is the mount path of the Transit secrets
                         engine.
