@@ -6,6 +6,7 @@ apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
   name: bao-kms-openbao-author
+  finalizers: [kms.baokms.io/uninstall-protection]
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -41,6 +42,7 @@ apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
   name: bao-kms-openbao-author
+  finalizers: [kms.baokms.io/uninstall-protection]
 spec:
   policyName: bao-kms-openbao-author
   validationActions: [Deny]

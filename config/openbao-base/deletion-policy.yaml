@@ -4,6 +4,7 @@ apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
   name: bao-kms-openbao-deletion
+  finalizers: [kms.baokms.io/uninstall-protection]
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -26,6 +27,7 @@ apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
   name: bao-kms-openbao-deletion
+  finalizers: [kms.baokms.io/uninstall-protection]
 spec:
   policyName: bao-kms-openbao-deletion
   validationActions: [Deny]
@@ -36,6 +38,7 @@ apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
   name: bao-kms-openbao-base-deletion
+  finalizers: [kms.baokms.io/uninstall-protection]
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -65,6 +68,7 @@ apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
   name: bao-kms-openbao-base-deletion
+  finalizers: [kms.baokms.io/uninstall-protection]
 spec:
   policyName: bao-kms-openbao-base-deletion
   validationActions: [Deny]

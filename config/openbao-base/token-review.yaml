@@ -5,6 +5,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
   name: bao-kms-openbao-token-review
+  finalizers: [kms.baokms.io/uninstall-protection]
 rules:
   - apiGroups: [authentication.k8s.io]
     resources: [tokenreviews]
@@ -14,6 +15,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:
   name: bao-kms-openbao-token-review
+  finalizers: [kms.baokms.io/uninstall-protection]
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole

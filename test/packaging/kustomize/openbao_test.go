@@ -2,11 +2,13 @@ package kustomize
 
 import (
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/baokms/baokms/internal/testutil/doctest"
 	"github.com/baokms/baokms/internal/testutil/poll"
 	"github.com/baokms/baokms/test/framework"
 	"github.com/baokms/baokms/test/framework/testenv"
@@ -16,6 +18,7 @@ import (
 const (
 	openbaoNamespace = "baokms-openbao"
 	openbaoCRD       = "openbaoclusters.kms.baokms.io"
+	openbaoBase      = root + "/config/openbao-base"
 	openbaoSample    = root + "/config/samples/openbaocluster.yaml"
 	asController     = "--as=system:serviceaccount:baokms-openbao:bao-kms-openbao"
 )
@@ -36,6 +39,7 @@ func TestOpenBaoInstallation(t *testing.T) {
 	t.Run("the controller changes only its volumes' reclaim policy", f.testVolumePolicy)
 	t.Run("the controller cannot edit a cluster", f.testControllerPolicy)
 	t.Run("uninstalling keeps the clusters", f.testUninstall)
+	t.Run("the guide removes the remaining objects", f.testBaseRemoval)
 }
 
 // expectAllowed retries a kubectl command, because new RBAC rules take effect asynchronously.
@@ -159,6 +163,13 @@ func (f openbaoFixture) testUninstall(t *testing.T) {
 	for _, dir := range []string{"manager-only", "default", "crd", "openbao"} {
 		f.Kubectl(t, "delete", "--ignore-not-found", "--wait=false", "-k", filepath.Join(root, "config", dir))
 	}
+	f.expectDenied(t, "confirm-deletion", "delete", "crd", openbaoCRD)
+	for range 2 {
+		if _, err := f.kubectl.Run(t.Context(), "delete", "--ignore-not-found", "--wait=false", "-k", openbaoBase); err == nil {
+			t.Fatal("the base was deleted without confirmation")
+		}
+		f.Kubectl(t, "get", "-k", openbaoBase) // Fails if any object is missing.
+	}
 	for kind, name := range map[string]string{"bao": "bao", "crd": openbaoCRD, "namespace": openbaoNamespace} {
 		if since := f.Kubectl(t, "get", kind, name, "-n", openbaoNamespace, "-o=jsonpath={.metadata.deletionTimestamp}"); since != "" {
 			t.Fatalf("%s %s is being deleted", kind, name)
@@ -167,5 +178,25 @@ func (f openbaoFixture) testUninstall(t *testing.T) {
 		f.expectDenied(t, confirmation, "delete", kind, name)
 		f.expectAllowed(t, "annotate", kind, name, confirmation)
 		f.expectAllowed(t, "delete", kind, name, "--dry-run=server")
+	}
+}
+
+func (f openbaoFixture) testBaseRemoval(t *testing.T) {
+	guide, err := os.ReadFile(root + "/docs/openbao/install.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	script := strings.NewReplacer(
+		"github.com/baokms/baokms//config/openbao-base?ref=VERSION", openbaoBase,
+		"kubectl delete", "kubectl delete --wait=false", // No controller finalizes the namespace.
+		"\\\n", "",
+		"'", "",
+	).Replace(doctest.Code(t, string(guide), "delete-base"))
+	for command := range strings.Lines(strings.TrimSpace(script)) {
+		f.Kubectl(t, strings.Fields(command)[1:]...)
+	}
+	remaining := f.Kubectl(t, "get", "-o=name", "clusterrole,clusterrolebinding,validatingadmissionpolicy,validatingadmissionpolicybinding")
+	if strings.Contains(remaining, "openbao") {
+		t.Errorf("objects remain:\n%s", remaining)
 	}
 }
