@@ -327,6 +327,7 @@ func (f *fixture) measureRequests(interval time.Duration) (reads, writes map[str
 		description := fmt.Sprint(e.Verb, " ", e.ObjectRef)
 		switch {
 		case e.ObjectRef.Resource == "leases": // leader election renews the Lease every two seconds
+		case e.ObjectRef.Resource == "events" && e.Verb == "patch": // client-go closes an Event series minutes after its last Event
 		case e.Verb == "watch": // informers renew their watches at random times
 		case e.Verb == "get" || e.Verb == "list":
 			reads[description]++
