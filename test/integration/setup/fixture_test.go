@@ -2,6 +2,7 @@ package setup
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -10,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/baokms/baokms/internal/bundle"
 	"github.com/baokms/baokms/internal/provider/cli/doctor"
 	"github.com/baokms/baokms/internal/provider/cli/output"
 	"github.com/baokms/baokms/internal/provider/cli/setup"
@@ -19,6 +21,8 @@ import (
 	"github.com/baokms/baokms/test/framework"
 	"github.com/baokms/baokms/test/framework/testenv"
 )
+
+const initTestdata = "../../../internal/provider/cli/setup/testdata/"
 
 func must(t *testing.T, err error) {
 	t.Helper()
@@ -47,6 +51,7 @@ func newNode(t *testing.T, method string) *node {
 	n.instance = config.FirstInstance
 	n.binary = testenv.Binaries(t).Provider
 	o := setup.Defaults()
+	o.Name, o.CA = "workload-a", n.openBao.CAFile()
 	if framework.UsesVault() {
 		o.Backend = setup.Vault
 	}
@@ -60,14 +65,13 @@ func newNode(t *testing.T, method string) *node {
 	case config.MethodCert:
 		o.CertCommonName = "control-plane-node"
 	}
-	o.ReportSocket = true
 	o.MetricsAddress, o.HealthAddress = "", "" // the default ports may be in use
 	n.options = o
 	n.runInit(t, "generated")
 	return n
 }
 
-// runInit generates the files for n.options in a subdirectory of n.root.
+// runInit generates the files for n.options in a subdirectory of n.root, and extracts the bundle there.
 func (n *node) runInit(t *testing.T, subdirectory string) {
 	t.Helper()
 	n.dir = filepath.Join(n.root, subdirectory)
@@ -75,13 +79,21 @@ func (n *node) runInit(t *testing.T, subdirectory string) {
 	var err error
 	n.report, err = setup.Init(n.options)
 	must(t, err)
+	extractBundle(t, filepath.Join(n.dir, "control-plane.tar"), n.dir)
 }
 
-// relocateFiles applies relocatePaths to the generated files.
-func (n *node) relocateFiles(t *testing.T, r *output.Report) {
+func extractBundle(t *testing.T, archive, dir string) {
 	t.Helper()
-	for _, f := range r.Files {
-		path := filepath.Join(n.dir, f.Name)
+	if out, err := exec.CommandContext(t.Context(), "tar", "-xf", archive, "-C", dir).CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+}
+
+// relocateFiles applies relocatePaths to the extracted EncryptionConfigurations.
+func (n *node) relocateFiles(t *testing.T) {
+	t.Helper()
+	for _, name := range []string{bundle.PrepareFile, bundle.EncryptFile, bundle.FinalFile} {
+		path := filepath.Join(n.dir, name)
 		raw, err := os.ReadFile(path)
 		must(t, err)
 		must(t, os.WriteFile(path, []byte(n.relocatePaths(string(raw))), 0o600))
@@ -100,7 +112,7 @@ func (n *node) relocatePaths(text string) string {
 }
 
 // openBaoScript returns the output of `policy openbao --setup`, which must match the script that
-// init generated.
+// init generated, except that only init knows the nodes that need a SecretID.
 func (n *node) openBaoScript(t *testing.T) string {
 	t.Helper()
 	args := []string{"policy", "openbao", "--setup", "--backend", n.options.Backend, "--config", filepath.Join(n.dir, "config.yaml")}
@@ -112,7 +124,9 @@ func (n *node) openBaoScript(t *testing.T) string {
 	}
 	out, err := exec.CommandContext(t.Context(), n.binary, args...).CombinedOutput()
 	must(t, err)
-	if written, err := os.ReadFile(filepath.Join(n.options.Dir, "openbao.sh")); err != nil || string(written) != string(out) {
+	written, err := os.ReadFile(filepath.Join(n.options.Dir, "openbao.sh"))
+	withoutNodes := strings.NewReplacer("private/nodes/NODE/", "", "/private/nodes/control-plane", "").Replace(string(written))
+	if err != nil || withoutNodes != string(out) {
 		t.Fatalf("openbao.sh differs from the output of policy openbao (read error: %v):\n%s", err, out)
 	}
 	return string(out)
@@ -121,20 +135,29 @@ func (n *node) openBaoScript(t *testing.T) string {
 // runBaoScript runs shell commands with the bao or vault CLI authenticated by the root token.
 func (n *node) runBaoScript(t *testing.T, commands string) {
 	t.Helper()
+	must(t, n.tryBaoScript(t, commands))
+}
+
+func (n *node) tryBaoScript(t *testing.T, commands string) error {
+	t.Helper()
 	cli, env := "bao", "BAO"
 	if framework.UsesVault() {
 		cli, env = "vault", "VAULT"
 	}
+	bin := t.TempDir()
+	must(t, os.Symlink(testenv.Binaries(t).OpenBao, filepath.Join(bin, cli)))
 	cmd := exec.CommandContext(t.Context(), "sh", "-e")
-	cmd.Dir, cmd.Stdin = n.dir, strings.NewReader(cli+"() { '"+testenv.Binaries(t).OpenBao+"' \"$@\"; }\n"+commands)
-	cmd.Env = append(os.Environ(), "HOME="+n.root, env+"_CACERT="+n.openBao.CAFile(), env+"_TOKEN="+n.openBao.Root().Token())
+	cmd.Dir, cmd.Stdin = n.dir, strings.NewReader(commands)
+	cmd.Env = append(os.Environ(), "HOME="+n.root, "PATH="+bin+":"+os.Getenv("PATH"),
+		env+"_CACERT="+n.openBao.CAFile(), env+"_TOKEN="+n.openBao.Root().Token())
 	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
+		return fmt.Errorf("%w: %s", err, out)
 	}
+	return nil
 }
 
-// writeCredentials adds the files that an administrator supplies: the OpenBao CA certificate, the
-// node's credential, and the CA or public key that verifies it.
+// writeCredentials adds the files that an administrator supplies: the node's credential, and the
+// CA or public key that verifies it.
 func (n *node) writeCredentials(t *testing.T) {
 	t.Helper()
 	copyFile := func(from, name string) {
@@ -143,7 +166,6 @@ func (n *node) writeCredentials(t *testing.T) {
 		must(t, err)
 		must(t, os.WriteFile(filepath.Join(n.dir, name), raw, 0o600))
 	}
-	copyFile(n.openBao.CAFile(), "ca.pem")
 	switch n.options.AuthMethod {
 	case config.MethodAppRole:
 		return // openbao.sh creates the secret ID

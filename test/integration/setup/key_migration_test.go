@@ -181,12 +181,12 @@ func (m *keyMigration) startNewProvider(bao *framework.OpenBao, key string) {
 	m.t.Helper()
 	next := *m.old
 	next.instance++
-	next.openBao, next.options.Address = bao, bao.Address()
+	next.openBao, next.options.Address, next.options.CA = bao, bao.Address(), bao.CAFile()
 	next.options.TransitKey, next.options.KeyLineage, next.options.ProviderName = key, key, "new-provider"
 	next.options.MigrateFrom = filepath.Join(m.old.dir, "encryption-config-final.yaml")
 	next.runInit(m.t, "new-key")
 	next.installAndVerify(m.t)
-	next.relocateFiles(m.t, next.report)
+	next.relocateFiles(m.t)
 	m.node = &next
 }
 

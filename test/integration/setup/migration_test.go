@@ -17,7 +17,6 @@ import (
 	kmsv2 "k8s.io/apiserver/pkg/storage/value/encrypt/envelope/testing/v2"
 
 	"github.com/baokms/baokms/docs"
-	"github.com/baokms/baokms/internal/provider/cli/setup"
 	"github.com/baokms/baokms/internal/provider/config"
 	"github.com/baokms/baokms/internal/testutil/doctest"
 	"github.com/baokms/baokms/test/framework"
@@ -105,16 +104,13 @@ func TestMigration(t *testing.T) {
 // original configuration.
 func (m *migration) generateFiles() (originalConfig []byte) {
 	m.t.Helper()
-	raw, err := os.ReadFile("../../../internal/provider/cli/setup/testdata/migrate/in-use.yaml")
+	raw, err := os.ReadFile(initTestdata + "migrate/in-use.yaml")
 	must(m.t, err)
 	originalConfig = []byte(strings.ReplaceAll(string(raw), "/run/other", m.root))
-	o := m.options
-	o.Dir, o.MigrateFrom = filepath.Join(m.root, "migrate"), filepath.Join(m.root, "in-use.yaml")
-	must(m.t, os.WriteFile(o.MigrateFrom, originalConfig, 0o600))
-	r, err := setup.Init(o)
-	must(m.t, err)
-	m.dir = o.Dir
-	m.relocateFiles(m.t, r)
+	m.options.MigrateFrom = filepath.Join(m.root, "in-use.yaml")
+	must(m.t, os.WriteFile(m.options.MigrateFrom, originalConfig, 0o600))
+	m.runInit(m.t, "migrate")
+	m.relocateFiles(m.t)
 	return originalConfig
 }
 

@@ -23,13 +23,12 @@ func generatePod(t *testing.T, change func(*setup.Options)) *corev1.Pod {
 	t.Helper()
 	o := setup.Defaults()
 	o.Dir, o.For, o.Image = filepath.Join(testenv.Dir(t), "generated"), setup.StaticPod, "registry.example.net/bao-kms-provider:v1.2.3"
-	o.Address, o.InstanceID = "https://openbao.example.net:8200", "bao"
-	o.TransitMount, o.TransitKey = "transit-kms", "workload-a"
-	o.ProviderName, o.ClusterID, o.TransitMountID, o.KeyLineage = "openbao-kms", "a", "b", "c"
+	o.Name, o.Address, o.CA, o.AuthMethod = "workload-a", "https://openbao.example.net:8200", initTestdata+"ca.pem", "jwt"
 	o.JWTIssuer, o.JWTAudience, o.JWTSubject = "i", "a", "s"
 	change(&o)
 	_, err := setup.Init(o)
 	must(t, err)
+	extractBundle(t, filepath.Join(o.Dir, "control-plane.tar"), o.Dir)
 	pod := new(corev1.Pod)
 	if o.For == setup.Talos {
 		patch := struct {
@@ -116,9 +115,7 @@ func assertPodsValid(t *testing.T, api *framework.APIServer) {
 		"all options": func(o *setup.Options) {
 			o.SocketGroup, o.ReportSocket, o.JWTFile, o.HealthAddress = "970", true, "/run/issuer/openbao/jwt", "[::1]:9082"
 		},
-		"Talos": func(o *setup.Options) {
-			o.For, o.MigrateFrom = setup.Talos, "../../../internal/provider/cli/setup/testdata/migrate/talos.yaml"
-		},
+		"Talos": selectTalos,
 	} {
 		pod := generatePod(t, change)
 		// The API server creates the namespace and the priority class asynchronously after startup.

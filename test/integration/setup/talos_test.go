@@ -19,6 +19,11 @@ import (
 	"github.com/baokms/baokms/test/framework/testenv"
 )
 
+func selectTalos(o *setup.Options) {
+	o.For, o.Image = setup.Talos, "localhost/bao-kms-provider:test"
+	o.MigrateFrom, o.TalosConfig = initTestdata+"migrate/talos.yaml", initTestdata+"talos-controlplane.yaml"
+}
+
 // TestTalosAsRoot runs the provider with the privileges of its Talos static pod: root without
 // capabilities, with root-owned files. Only the Talos kube-apiserver user may connect to the
 // socket, and kube-apiserver must accept the generated EncryptionConfiguration.
@@ -26,14 +31,10 @@ func TestTalosAsRoot(t *testing.T) {
 	prereq.RequireRoot(t, "run processes as other users")
 	t.Parallel()
 	n := newNode(t, config.MethodAppRole)
-	o := n.options
-	o.Dir, o.For, o.Image = filepath.Join(n.root, "talos"), setup.Talos, "localhost/bao-kms-provider:test"
-	o.MigrateFrom = "../../../internal/provider/cli/setup/testdata/migrate/talos.yaml"
-	_, err := setup.Init(o)
-	must(t, err)
-	n.dir = o.Dir
-	n.runBaoScript(t, n.openBaoScript(t))
-	n.writeCredentials(t)
+	selectTalos(&n.options)
+	n.runInit(t, "talos")
+	n.runBaoScript(t, "sh openbao.sh")
+	n.runInit(t, "talos") // adds the SecretID to the bundle
 
 	must(t, os.Chmod(n.root, 0o711))
 	for _, dir := range []string{"/etc/openbao-kms", "/run/openbao-kms", "/run/openbao-kms-report"} {
@@ -51,9 +52,7 @@ func TestTalosAsRoot(t *testing.T) {
 	binary := filepath.Join(n.root, "bao-kms-provider") // a path that other users can access
 	must(t, os.WriteFile(binary, raw, 0o755))
 
-	s := generatePod(t, func(other *setup.Options) {
-		other.For, other.MigrateFrom, other.ReportSocket = o.For, o.MigrateFrom, true
-	}).Spec.SecurityContext
+	s := generatePod(t, selectTalos).Spec.SecurityContext
 	n.binary = filepath.Join(n.root, "pod")
 	const script = `#!/bin/sh
 exec setpriv --reuid %d --regid %d --groups %s --bounding-set=-all --inh-caps=-all --no-new-privs %s "$@"

@@ -14,7 +14,7 @@ import (
 
 func TestUnusableDirectoryIsFlagError(t *testing.T) {
 	dir := t.TempDir()
-	for _, name := range []string{"full", "file", "missing/output"} {
+	for _, name := range []string{"full", "file", "file/output"} {
 		if err := os.MkdirAll(filepath.Join(dir, "full", "existing"), 0o700); err != nil {
 			t.Fatal(err)
 		}
@@ -40,10 +40,16 @@ func isDirFlagError(err error) bool {
 	return ok && len(flagErr.Problems) == 1 && flagErr.Problems[0].Field == "--dir"
 }
 
-func TestMissingDirectory(t *testing.T) {
-	_, err := Init(exampleOptions())
-	if !isDirFlagError(err) || !strings.Contains(err.Error(), "--dir openbao-kms") {
-		t.Errorf("error = %v, want a FlagError with an example for --dir", err)
+func TestDirectoryDefaultsToName(t *testing.T) {
+	t.Chdir(t.TempDir())
+	o := minimalOptions(t)
+	o.Dir = ""
+	runInit(t, o)
+	runInit(t, forNextKey(t, o, config.FirstInstance))
+	for _, name := range []string{"workload-a", "workload-a-key2"} {
+		if got := readBundle(t, name, anyNode).ProviderName; got != name {
+			t.Errorf("%s contains the provider %s", name, got)
+		}
 	}
 }
 

@@ -14,7 +14,7 @@ import (
 	"github.com/baokms/baokms/internal/testutil/goldentest"
 )
 
-// Each flag is documented and bound to a distinct field, and every field except Build has a flag.
+// Each flag is documented and bound to a distinct field, and every option has a flag.
 func TestFlagDefinitions(t *testing.T) {
 	o := Defaults()
 	names, values := map[string]bool{}, map[any]bool{}
@@ -33,24 +33,18 @@ func TestFlagDefinitions(t *testing.T) {
 			t.Errorf("--%s: the default is not one of %v", f.Name, f.Choices)
 		}
 	}
-	const fieldsWithoutFlag = 3 // Build, source and instance
+	const fieldsWithoutFlag = 7 // Name, ExplicitFlags, Build and the unexported fields
 	if got, want := len(names), reflect.TypeFor[Options]().NumField()-fieldsWithoutFlag; got != want {
 		t.Errorf("%d flags for %d fields", got, want)
 	}
 }
 
-// An administrator must choose every input to the key_id and the fingerprint. Only the namespace
-// may be empty.
-func TestIdentityHasNoDefault(t *testing.T) {
-	o := Defaults()
-	defaulted := o.withDerivedDefaults()
-	for _, f := range defaulted.Flags() {
-		identity := strings.HasPrefix(f.field, "transit.") || f.field == "openbao.instanceId" || f.field == "openbao.namespace"
-		if v, isString := f.Value.(*string); identity && (!isString || *v != "") {
-			t.Errorf("--%s has a default", f.Name)
-		}
-		if identity && f.field != "openbao.namespace" && f.requiredIf != always {
-			t.Errorf("--%s is not required", f.Name)
+func TestInvalidName(t *testing.T) {
+	for _, name := range []string{"", "..", "a/b", "A", "-a", "a b", strings.Repeat("a", maxNameLength+1)} {
+		o := minimalOptions(t)
+		o.Name = name
+		if _, ok := requireFlagProblems(t, o)["NAME"]; !ok {
+			t.Errorf("%q was accepted", name)
 		}
 	}
 }
@@ -86,24 +80,15 @@ func requireFlagProblems(t *testing.T, o Options) map[string]config.Problem {
 }
 
 func TestAllMissingFlagsAreReported(t *testing.T) {
-	identity := []string{
-		"address", "cluster-id", "instance-id", "key-lineage-id", "provider-name", "transit-key", "transit-mount", "transit-mount-id",
-	}
+	jwt, pod := rerunOptions(""), rerunOptions("")
+	jwt.AuthMethod, pod.For = config.MethodJWT, StaticPod
 	cases := map[string]struct {
 		options Options
 		want    []string
 	}{
-		"jwt": {Defaults(), append([]string{"jwt-audience", "jwt-issuer", "jwt-subject"}, identity...)},
-		"cert": {
-			Options{
-				For: Systemd, Backend: OpenBao, AuthMethod: config.MethodCert, CACertFile: caPath, CertFile: certPath, CertKeyFile: keyPath,
-				Resources: []string{"secrets"},
-			}, append([]string{"cert-common-name"}, identity...),
-		},
-		"static pod": {
-			func() Options { o := Defaults(); o.For = StaticPod; return o }(),
-			append([]string{"image", "jwt-audience", "jwt-issuer", "jwt-subject"}, identity...),
-		},
+		"default":    {rerunOptions(""), []string{"address", "ca"}},
+		"jwt":        {jwt, []string{"address", "ca", "jwt-audience", "jwt-issuer", "jwt-subject"}},
+		"static pod": {pod, []string{"address", "ca", "image"}},
 	}
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
@@ -206,6 +191,13 @@ func TestInvalidFlags(t *testing.T) {
 		{pod, "group-id", func(o *Options) { o.GroupID = -1 }},
 		{onTalos(systemd), "user-id", func(o *Options) { o.UserID = 980 }},
 		{onTalos(systemd), "migrate-from", func(o *Options) { o.MigrateFrom = "" }},
+		{onTalos(systemd), "new-cluster", func(o *Options) { o.NewCluster = true }},
+		{onTalos(systemd), "talos-config", func(o *Options) { o.TalosConfig = "" }},
+		{onTalos(systemd), "jwt-file", func(o *Options) { o.JWTFile = "/var/issuer/jwt" }},
+		{minimalOptions(t), "nodes", func(o *Options) { o.Nodes = []string{"../a"} }},
+		{minimalOptions(t), "nodes", func(o *Options) { o.Nodes = []string{"*"} }},
+		{minimalOptions(t), "cert-days", func(o *Options) { o.CertDays = 0 }},
+		{cert, "cert-key-file", func(o *Options) { o.CertKeyFile = o.CertFile }},
 		{systemd, "resources", func(o *Options) { o.Resources = nil }},
 		{systemd, "resources", func(o *Options) { o.Resources = []string{"Secrets"} }},
 		{systemd, "resources", func(o *Options) { o.Resources = []string{"secrets", ""} }},

@@ -1,12 +1,12 @@
 package setup
 
 import (
-	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
+	"github.com/baokms/baokms/internal/bundle"
 	"github.com/baokms/baokms/internal/provider/config"
 	"github.com/baokms/baokms/internal/testutil/goldentest"
 )
@@ -16,15 +16,15 @@ import (
 func TestMigrate(t *testing.T) {
 	o := exampleOptions()
 	o.MigrateFrom = "testdata/migrate/in-use.yaml"
-	dir, r := mustInit(t, o)
-	for _, f := range r.Files {
+	dir, _ := mustInit(t, o)
+	for _, f := range readBundle(t, dir, anyNode).Files {
 		if f.Target != encryptionPath {
 			continue
 		}
 		goldentest.Check(t, filepath.Join("testdata/migrate", f.Name), readFile(t, filepath.Join(dir, f.Name)))
 		hasKeys := strings.Contains(readFile(t, filepath.Join(dir, f.Name)), "MDEyMzQ1")
-		if f.Mode != "0600" || hasKeys == (f.Name == finalFile) || hasKeys != strings.Contains(f.Purpose, "--migrate-from") {
-			t.Errorf("%+v: contains keys = %v; want mode 0600, and keys with a warning in all but the final file", f, hasKeys)
+		if hasKeys == (f.Name == bundle.FinalFile) {
+			t.Errorf("%s: contains keys = %v; want keys in all but the final file", f.Name, hasKeys)
 		}
 	}
 }
@@ -42,7 +42,7 @@ func TestMigrateFromRKE2(t *testing.T) {
 	const want = "\n          timeout: 3s\n" +
 		`      - {"aescbc": {"keys": [{"name": "aescbckey", "secret": "ZmVk"}]}}` + "\n" +
 		`      - {"identity": {}}` + "\n"
-	if got := readFile(t, filepath.Join(dir, encryptionFile)); !strings.HasSuffix(got, want) {
+	if got := readFile(t, filepath.Join(dir, bundle.EncryptFile)); !strings.HasSuffix(got, want) {
 		t.Errorf("got:\n%s\nwant suffix:%s", got, want)
 	}
 }
@@ -101,7 +101,7 @@ func forNextKey(t *testing.T, o Options, from config.Instance) Options {
 	if err := os.WriteFile(o.MigrateFrom, []byte(current), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	o.ProviderName, o.TransitKey = fmt.Sprint("provider", from+1), fmt.Sprint("key", from+1)
+	o.ProviderName, o.TransitKey = "", ""
 	return o
 }
 
@@ -114,8 +114,7 @@ func TestKeyMigrationsDoNotCollide(t *testing.T) {
 		t.Run(o.For, func(t *testing.T) {
 			used := map[string]bool{}
 			for instance := config.FirstInstance; instance <= 3; instance++ {
-				o.Dir = "output"
-				_, c, files, err := generateFiles(o)
+				_, c, files, err := generateBundle(o)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -135,14 +134,14 @@ func TestKeyMigrationsDoNotCollide(t *testing.T) {
 }
 
 // exclusiveNames returns the paths, addresses and names that two providers must not share.
-func exclusiveNames(c *config.Config, files []file) []string {
+func exclusiveNames(c *config.Config, files []bundle.File) []string {
 	names := []string{
 		c.Server.SocketPath, c.Server.ReportSocketPath, c.Server.MetricsAddress, c.Server.HealthAddress,
-		c.State.Path, c.OpenBao.CACertFile, c.Auth.JWT.JWTFile, c.Auth.JWT.Role, c.Fingerprint(),
+		c.State.Path, c.Auth.JWT.JWTFile, c.Auth.JWT.Role, c.Fingerprint(),
 	}
 	for _, f := range files {
-		if f.target != encryptionPath {
-			names = append(names, f.target)
+		if f.Role != bundle.RoleEncryption && f.Role != bundle.RolePlatform {
+			names = append(names, f.Target)
 		}
 	}
 	return names
@@ -153,13 +152,10 @@ func TestKeyMigrationFiles(t *testing.T) {
 		"bao-kms-provider-3.service": exampleOptions(),
 		"bao-kms-provider-3.yaml":    asStaticPod(exampleOptions()),
 		talosPodFile:                 onTalos(exampleOptions()),
-		tmpfilesFile:                 exampleOptions(),
+		bundle.TmpfilesFile:          exampleOptions(),
 	} {
 		dir, _ := mustInit(t, forNextKey(t, o, 2))
 		goldentest.Check(t, filepath.Join("testdata/migrate-key", name), readFile(t, filepath.Join(dir, name)))
-		if !strings.Contains(readFile(t, filepath.Join(dir, migrationFile)), "\nN=3\n") {
-			t.Error("the guide does not set the number of the new instance")
-		}
 	}
 }
 

@@ -45,7 +45,7 @@ func TestOpenBaoScriptQuotesArguments(t *testing.T) {
 	o.TransitMount, o.AuthMount, o.TransitKey = "~root/kms", "auth/~", "Workload-A"
 	dir, _ := mustInit(t, o)
 	cmd := exec.Command("sh", "-eu")
-	cmd.Stdin = strings.NewReader(`bao() { printf '%s|' "$BAO_NAMESPACE" "$@"; echo; test "$1" != read; }` + "\n" + readFile(t,
+	cmd.Stdin = strings.NewReader(`bao() { test "$1" != read || return; printf '%s|' "$BAO_NAMESPACE" "$@" >&3; echo >&3; }; exec 3>&1` + "\n" + readFile(t,
 		dir+"/"+setupFile))
 	out, err := cmd.CombinedOutput()
 	if err != nil {
@@ -57,7 +57,7 @@ func TestOpenBaoScriptQuotesArguments(t *testing.T) {
 		"write|~root/kms/keys/Workload-A|type=aes256-gcm96|",
 		"policy|write|~root/kms/workload-a|-|",
 		"auth|enable|-path=~|jwt|",
-		"write|auth/~/config|bound_issuer=https://issuer.example.net/a b|jwt_validation_pubkeys=@issuer.pem|",
+		"write|auth/~/config|bound_issuer=https://issuer.example.net/a b|jwt_validation_pubkeys=@./issuer.pem|",
 		"write|auth/~/role/openbao-kms-workload-a|role_type=jwt|user_claim=sub|bound_audiences=openbao|bound_subject=repo:x/y $(id)|" +
 			"token_policies=~root/kms/workload-a|token_no_default_policy=true|token_ttl=1h|token_max_ttl=1h|",
 	}

@@ -10,6 +10,7 @@ import (
 	"pgregory.net/rapid"
 	"sigs.k8s.io/yaml"
 
+	"github.com/baokms/baokms/internal/bundle"
 	"github.com/baokms/baokms/internal/provider/config"
 )
 
@@ -56,8 +57,7 @@ func TestGeneratedFilesRoundTrip(t *testing.T) {
 			withAllOptions(asStaticPod(withCertificate(exampleOptions()))), withAllOptions(withSecretID(exampleOptions())),
 		}).Draw(t, "base")
 		randomizeFlags(t, &o)
-		o.Dir = "output"
-		defaulted, _, list, err := generateFiles(o)
+		defaulted, _, list, err := generateBundle(o)
 		var flagErr *FlagError
 		if errors.As(err, &flagErr) {
 			return
@@ -85,8 +85,7 @@ func TestSpecialIdentityValuesRoundTrip(t *testing.T) {
 			o := exampleOptions()
 			o.AuthRole = "role"
 			*field(&o) = v
-			o.Dir = "output"
-			defaulted, _, list, err := generateFiles(o)
+			defaulted, _, list, err := generateBundle(o)
 			var flagErr *FlagError
 			if err != nil && !errors.As(err, &flagErr) {
 				t.Errorf("%q: %v", v, err)
@@ -108,12 +107,12 @@ type testingT interface {
 }
 
 // checkGeneratedFiles parses the files as their consumers would and compares the values with o.
-func checkGeneratedFiles(t testingT, o Options, list []file) {
+func checkGeneratedFiles(t testingT, o Options, list []bundle.File) {
 	t.Helper()
 	load := func(name string) []byte {
 		for _, f := range list {
-			if f.name == name {
-				return f.content
+			if f.Name == name {
+				return f.Content
 			}
 		}
 		t.Fatalf("%s was not generated", name)
@@ -154,7 +153,7 @@ func checkGeneratedFiles(t testingT, o Options, list []file) {
 	if !reflect.DeepEqual(got, want) {
 		t.Fatalf("configuration values = %q\nwant %q", got, want)
 	}
-	for _, name := range []string{encryptionFile, prepareFile} {
+	for _, name := range []string{bundle.EncryptFile, bundle.PrepareFile} {
 		checkEncryptionConfig(t, load(name), o)
 	}
 	if o.For == StaticPod {

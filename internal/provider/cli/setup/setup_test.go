@@ -2,26 +2,28 @@ package setup
 
 import (
 	"os"
-	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
 
 	"sigs.k8s.io/yaml"
 
+	"github.com/baokms/baokms/internal/bundle"
 	"github.com/baokms/baokms/internal/provider/cli/output"
 	"github.com/baokms/baokms/internal/provider/config"
-	"github.com/baokms/baokms/internal/testutil/doctest"
 	"github.com/baokms/baokms/internal/testutil/goldentest"
 	"github.com/baokms/baokms/internal/text"
 	"github.com/baokms/baokms/internal/version"
 )
 
-// exampleOptions returns the options used in deploy/ and the documentation.
+// exampleCA is absolute because some tests change the working directory.
+var exampleCA, _ = filepath.Abs("testdata/ca.pem")
+
+// exampleOptions returns the options used in deploy/. Their output contains no random values.
 func exampleOptions() Options {
 	o := Defaults()
+	o.Name, o.CA, o.AuthMethod, o.ReportSocket = "workload-a", exampleCA, config.MethodJWT, false
 	o.Address = "https://openbao.example.net:8200"
 	o.InstanceID = "bao-prod-a"
 	o.TransitMount, o.TransitKey = "transit-kms", "workload-a"
@@ -54,6 +56,7 @@ func asStaticPod(o Options) Options {
 func onTalos(o Options) Options {
 	o = asStaticPod(o)
 	o.For, o.MigrateFrom = Talos, "testdata/migrate/talos.yaml"
+	o.TalosConfig = "testdata/talos-controlplane.yaml"
 	return o
 }
 
@@ -90,7 +93,7 @@ var variants = map[string]Options{
 	"static-pod-cert-all": withAllOptions(asStaticPod(withCertificate(exampleOptions()))),
 }
 
-// mustInit runs Init with a new output directory.
+// mustInit runs Init with a new output directory, and extracts the bundle into it.
 func mustInit(t *testing.T, o Options) (dir string, r *output.Report) {
 	t.Helper()
 	o.Dir = filepath.Join(t.TempDir(), "output")
@@ -98,7 +101,24 @@ func mustInit(t *testing.T, o Options) (dir string, r *output.Report) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	for _, f := range readBundle(t, o.Dir, anyNode).Files {
+		writeFile(t, filepath.Join(o.Dir, f.Name), string(f.Content))
+	}
 	return o.Dir, r
+}
+
+// generateBundle returns the defaulted options, the configuration and the files of a bundle without
+// credentials. It does not write to disk.
+func generateBundle(o Options) (Options, *config.Config, []bundle.File, error) {
+	if err := o.validateEncoding(); err != nil {
+		return o, nil, nil, err
+	}
+	c, err := newCluster(o)
+	if err != nil {
+		return o, nil, nil, err
+	}
+	b, err := c.buildBundle(anyNode, nil)
+	return c.Options, c.config, b.Files, err
 }
 
 func readFile(t *testing.T, path string) string {
@@ -119,11 +139,7 @@ func TestGolden(t *testing.T) {
 				t.Fatal(err)
 			}
 			for _, e := range entries {
-				if e.Name() == guideFile { // a copy of docs/install.md with absolute links
-					if brokenLink := regexp.MustCompile(`\]\([^#h][^)]*\)`).FindString(readFile(t,
-						filepath.Join(dir, guideFile))); brokenLink != "" {
-						t.Errorf("%s has a broken relative link: %s", guideFile, brokenLink)
-					}
+				if e.IsDir() || slices.Contains([]string{anyNode + ".tar", caFile, gitignoreFile}, e.Name()) {
 					continue
 				}
 				goldentest.Check(t, filepath.Join("testdata", name, e.Name()), readFile(t, filepath.Join(dir, e.Name())))
@@ -144,11 +160,11 @@ func TestDistributions(t *testing.T) {
 	for _, name := range []string{K3s, RKE2} {
 		o := exampleOptions()
 		o.For = name
-		dir, r := mustInit(t, o)
-		for _, f := range r.Files {
+		dir, _ := mustInit(t, o)
+		for _, f := range readBundle(t, dir, anyNode).Files {
 			got := readFile(t, filepath.Join(dir, f.Name))
 			if f.Name != rancherFile {
-				if got != readFile(t, filepath.Join(systemdDir, f.Name)) {
+				if f.Name != rancherScriptFile && got != readFile(t, filepath.Join(systemdDir, f.Name)) {
 					t.Errorf("%s: %s differs from the systemd variant", name, f.Name)
 				}
 				continue
@@ -169,44 +185,6 @@ func TestDistributions(t *testing.T) {
 	}
 }
 
-// The shell loop in the installation guide produces a Talos patch that preserves each file's
-// content.
-func TestTalosFiles(t *testing.T) {
-	dir, _ := mustInit(t, onTalos(withCertificate(exampleOptions())))
-	files := map[string]string{
-		"config.yaml": readFile(t, filepath.Join(dir, configFile)), "ca.pem": "a\n\n  b: 'c\n",
-		"client.pem": "-----BEGIN CERTIFICATE-----\n", "client-key.pem": "no trailing newline",
-	}
-	for name, content := range files {
-		if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
-	code := doctest.Code(t, readFile(t, filepath.Join(dir, guideFile)), "talos-files")
-	cmd := exec.CommandContext(t.Context(), "sh", "-e")
-	cmd.Dir, cmd.Stdin = dir, strings.NewReader(code)
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
-	for document := range strings.SplitSeq(strings.TrimPrefix(readFile(t, filepath.Join(dir, "files.yaml")), "---\n"), "\n---\n") {
-		var file struct {
-			APIVersion, Kind, Name, Contents string
-			Mode                             int
-		}
-		if err := yaml.UnmarshalStrict([]byte(document), &file); err != nil {
-			t.Fatal(err)
-		}
-		name := strings.TrimPrefix(file.Name, "openbao-kms/")
-		if want := strings.TrimSuffix(files[name], "\n") + "\n"; file.Contents != want || file.Mode != 0o640 {
-			t.Errorf("got %+v, want mode 0640 and content %q", file, want)
-		}
-		delete(files, name)
-	}
-	if len(files) > 0 {
-		t.Errorf("the patch is missing files: %v", files)
-	}
-}
-
 // The files in deploy/ are the output of init for the example options.
 func TestDeployFilesAreUpToDate(t *testing.T) {
 	const deploy = "../../../../deploy"
@@ -216,16 +194,16 @@ func TestDeployFilesAreUpToDate(t *testing.T) {
 	}{
 		"systemd/bao-kms-provider.service":       {exampleOptions(), unitFile},
 		"static-pod/bao-kms-provider.yaml":       {asStaticPod(exampleOptions()), manifestFile},
-		"tmpfiles.d/openbao-kms.conf":            {exampleOptions(), tmpfilesFile},
-		"sysusers.d/openbao-kms.conf":            {exampleOptions(), sysusersFile},
-		"sysusers.d/openbao-kms-static-pod.conf": {asStaticPod(exampleOptions()), sysusersFile},
+		"tmpfiles.d/openbao-kms.conf":            {exampleOptions(), bundle.TmpfilesFile},
+		"sysusers.d/openbao-kms.conf":            {exampleOptions(), bundle.SysusersFile},
+		"sysusers.d/openbao-kms-static-pod.conf": {asStaticPod(exampleOptions()), bundle.SysusersFile},
 	} {
 		dir, _ := mustInit(t, from.options)
 		goldentest.Check(t, filepath.Join(deploy, path), readFile(t, filepath.Join(dir, from.file)))
 	}
 	systemdDir, _ := mustInit(t, exampleOptions())
 	pod, _ := mustInit(t, asStaticPod(exampleOptions()))
-	if readFile(t, filepath.Join(systemdDir, tmpfilesFile)) != readFile(t, filepath.Join(pod, tmpfilesFile)) {
+	if readFile(t, filepath.Join(systemdDir, bundle.TmpfilesFile)) != readFile(t, filepath.Join(pod, bundle.TmpfilesFile)) {
 		t.Error("the systemd and static pod tmpfiles.d files differ, but deploy/ has only one")
 	}
 }

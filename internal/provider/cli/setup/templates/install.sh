@@ -13,6 +13,7 @@ export BAO_KMS_PROVIDER_CONFIG={{.Instance.ConfigPath}}
 fail() { echo "install.sh: $*" >&2; exit 1; }
 checksum() { if [ -e "$1" ]; then sha256sum <"$1" | cut -c -64; fi; }
 is_active() { [ "$(checksum "$1")" = "$(checksum "$active")" ]; }
+is_unhealthy() { [ -S {{.Instance.SocketPath}} ] && ! "$provider" probe --socket {{.Instance.SocketPath}} >/dev/null 2>&1; }
 
 # install_file MODE GROUP SOURCE TARGET replaces TARGET atomically, and sets changed if it differs.
 changed=false
@@ -57,10 +58,13 @@ systemd-tmpfiles --create {{(.Bundle.File "tmpfiles.conf").Target}}
 # The marker makes the next run restart the provider if doctor fails in this one.
 restart_marker={{.Instance.ConfigDir}}/restart-required
 if $changed; then touch $restart_marker; fi
-runuser -u openbao-kms -- "$provider" doctor
-systemctl daemon-reload
-if [ -e $restart_marker ]; then systemctl restart {{.Instance.Name}}; fi
-rm -f $restart_marker
+if [ -e $restart_marker ]; then
+  # doctor would fail for an unhealthy running provider, which the new files may be meant to repair.
+  is_unhealthy || runuser -u openbao-kms -- "$provider" doctor || fail "fix the problems above, and run this script again"
+  systemctl daemon-reload
+  systemctl restart {{.Instance.Name}}
+  rm $restart_marker
+fi
 systemctl enable --now {{.Instance.Name}}
 timeout 90 sh -c 'until "$0" probe --socket {{.Instance.SocketPath}} >/dev/null 2>&1; do sleep 1; done' "$provider" ||
   fail "the provider is not ready; see journalctl -u {{.Instance.Name}}"

@@ -1,5 +1,6 @@
 # The resources that the API server encrypts, and their providers. The first provider
 # in a list encrypts new data, and each provider decrypts its own data.
+# Provider fingerprint: cfg1.zMpHlC0CCkOLimhlZJ3Aay3jHAS7mwMv4lx7l1RmDBM
 # Install this file on every control-plane node as
 #   /etc/kubernetes/openbao-kms/encryption-config.yaml
 #
@@ -8,6 +9,7 @@
 #
 # STEP 3 OF 3: the API server reads only data encrypted by this provider. Install this file only
 # after every API server has loaded encryption-config.yaml and all objects have then been rewritten.
+# A new cluster starts with this file.
 apiVersion: apiserver.config.k8s.io/v1
 kind: EncryptionConfiguration
 resources:

@@ -1,6 +1,6 @@
 # kube-apiserver settings for every control-plane node. Merge them into kubeadm's
-# ClusterConfiguration as described in install.md. kubeadm regenerates the manifest from it on every
-# upgrade and join, which discards direct edits. Before kubeadm 1.31, extraArgs is a map:
+# ClusterConfiguration. kubeadm regenerates the manifest from it on every upgrade and join, which
+# discards direct edits. Before kubeadm 1.31, extraArgs is a map:
 #   extraArgs: {encryption-provider-config: ..., ...}
 apiServer:
   extraArgs:

@@ -1,6 +1,6 @@
 # Configuration of bao-kms-provider on a control-plane node.
 #
-# Install as /etc/openbao-kms/config.yaml, owner root:openbao-kms, mode 0640.
+# It is installed as /etc/openbao-kms/config.yaml. After you edit it, run init to update the bundles.
 # The provider reads this file once, at startup, and applies defaults to omitted fields.
 # `bao-kms-provider config` prints the effective configuration and the fingerprint, which must be
 # the same on every node of the cluster. This file contains no secrets, only paths to credentials.

@@ -1,5 +1,6 @@
 # The resources that the API server encrypts, and their providers. The first provider
 # in a list encrypts new data, and each provider decrypts its own data.
+# Provider fingerprint: cfg1.zMpHlC0CCkOLimhlZJ3Aay3jHAS7mwMv4lx7l1RmDBM
 # Install this file on every control-plane node as
 #   /etc/kubernetes/openbao-kms/encryption-config.yaml
 #

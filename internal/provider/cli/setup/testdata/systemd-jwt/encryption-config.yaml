@@ -1,5 +1,6 @@
 # The resources that the API server encrypts, and their providers. The first provider
 # in a list encrypts new data, and each provider decrypts its own data.
+# Provider fingerprint: cfg1.yHwIrx0S9XFM1Wd8NxPPnzOgVwBgTzQ1v0D3nhZhIDg
 # Install this file on every control-plane node as
 #   /etc/kubernetes/openbao-kms/encryption-config.yaml
 #

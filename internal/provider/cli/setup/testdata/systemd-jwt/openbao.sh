@@ -1,16 +1,20 @@
 # Creates the OpenBao resources for one control plane: a Transit mount and key, a policy, and an
-# auth method with a role. Log in to bao as an administrator, then paste this script or run it with
-# `sh -e`. It is safe to run again; existing mounts are kept.
+# auth method with a role. Log in to bao as an administrator, then run this script with sh.
+# It is safe to run again; existing mounts are kept.
 #
-# Input, read from the current directory:
+# Input, read from the script's directory:
 #   issuer.pem      the public key that verifies the nodes' JWTs
+set -e
+dir=$(dirname "$0")
 export BAO_ADDR=https://openbao.example.net:8200 BAO_NAMESPACE='' \
   BAO_TLS_SERVER_NAME=openbao.example.net
+if [ -z "${BAO_CACERT:-}" ] && [ -f "$dir/ca.pem" ]; then export BAO_CACERT="$dir/ca.pem"; fi
 
 # Use one key per cluster. Disable upsert so that an encrypt request cannot create a key.
-bao secrets enable -path=transit-kms transit || true
-bao write transit-kms/config/keys disable_upsert=true
-bao write transit-kms/keys/workload-a type=aes256-gcm96
+bao read sys/mounts/transit-kms >/dev/null 2>&1 ||
+  bao secrets enable -path=transit-kms transit || true
+bao write transit-kms/config/keys disable_upsert=true >/dev/null
+bao write transit-kms/keys/workload-a type=aes256-gcm96 >/dev/null
 
 bao policy write transit-kms/workload-a - <<'POLICY'
 path "transit-kms/keys/workload-a" {
@@ -40,12 +44,13 @@ POLICY
 
 # The role omits the `default` policy, which OpenBao renders and parses on every request. Omitting
 # it doubles throughput.
-bao auth enable -path=jwt-kms jwt || true
+bao read sys/auth/jwt-kms >/dev/null 2>&1 ||
+  bao auth enable -path=jwt-kms jwt || true
 # If the issuer publishes its keys, replace jwt_validation_pubkeys with oidc_discovery_url or
 # jwks_url.
 bao read auth/jwt-kms/config >/dev/null 2>&1 ||
   bao write auth/jwt-kms/config \
-    bound_issuer=https://issuer.example.net jwt_validation_pubkeys=@issuer.pem
+    bound_issuer=https://issuer.example.net jwt_validation_pubkeys=@"$dir/issuer.pem"
 bao write auth/jwt-kms/role/openbao-kms-workload-a role_type=jwt user_claim=sub \
   bound_audiences=openbao bound_subject=control-plane-node \
   token_policies=transit-kms/workload-a token_no_default_policy=true token_ttl=1h token_max_ttl=1h

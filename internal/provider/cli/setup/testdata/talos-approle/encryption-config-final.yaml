@@ -1,9 +1,11 @@
 # The resources that the API server encrypts, and their providers. The first provider
 # in a list encrypts new data, and each provider decrypts its own data.
+# Provider fingerprint: cfg1.yHwIrx0S9XFM1Wd8NxPPnzOgVwBgTzQ1v0D3nhZhIDg
 # Apply this machine configuration patch to every control-plane node.
 #
 # STEP 3 OF 3: the API server reads only data encrypted by this provider. Install this file only
 # after every API server has loaded encryption-config.yaml and all objects have then been rewritten.
+# A new cluster starts with this file.
 apiVersion: v1alpha1
 kind: KubeEtcdEncryptionConfig
 # Delete the existing document, which would otherwise be merged with the one below.

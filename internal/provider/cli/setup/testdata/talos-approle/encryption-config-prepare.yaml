@@ -1,5 +1,6 @@
 # The resources that the API server encrypts, and their providers. The first provider
 # in a list encrypts new data, and each provider decrypts its own data.
+# Provider fingerprint: cfg1.yHwIrx0S9XFM1Wd8NxPPnzOgVwBgTzQ1v0D3nhZhIDg
 # Apply this machine configuration patch to every control-plane node.
 #
 # STEP 1 OF 3: the API server can decrypt with this provider, but writes data as before. Every API

@@ -1,5 +1,6 @@
 # The resources that the API server encrypts, and their providers. The first provider
 # in a list encrypts new data, and each provider decrypts its own data.
+# Provider fingerprint: cfg1.yHwIrx0S9XFM1Wd8NxPPnzOgVwBgTzQ1v0D3nhZhIDg
 # Apply this machine configuration patch to every control-plane node.
 #
 # STEP 2 OF 3: the API server encrypts with this provider and can still read older data. Every API
