@@ -72,9 +72,10 @@ func (s *server) readState(ctx context.Context) (serverState, error) {
 	for _, family := range apiservermetrics.Families {
 		request = request.Param("name[]", family)
 	}
-	body, err := request.DoRaw(ctx)
-	if err != nil {
-		return serverState{}, err
+	response := request.Do(ctx)
+	body, err := response.Raw()
+	if err != nil { // only Error decodes the server's message
+		return serverState{}, fmt.Errorf("reading /metrics: %w", response.Error())
 	}
 	metrics, err := apiservermetrics.Parse(bytes.NewReader(body))
 	if err != nil {
