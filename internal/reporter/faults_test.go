@@ -149,7 +149,7 @@ func TestLostResponseDoesNotRepeatWrite(t *testing.T) {
 // The reporter recovers from an interruption before or after any request, and restarting an idle
 // reporter causes no writes.
 func TestRestartAtEveryStep(t *testing.T) {
-	for _, verb := range []string{"get", "create", "apply", "list"} {
+	for _, verb := range []string{"get", "create", "apply", "review"} {
 		for _, when := range []string{"before", "after"} {
 			t.Run(when+" "+verb, func(t *testing.T) {
 				runScenario(t, func(t *testing.T, f *fixture) {
