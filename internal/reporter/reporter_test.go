@@ -210,8 +210,8 @@ func TestRetirementPlansFollowRegistry(t *testing.T) {
 			}
 		}
 		f.start()
-		assertPlans(3)
-		f.provider.updateReport(restoreFirstVersion)
+		assertPlans()
+		f.provider.updateReport(retainTwoOldVersions)
 		assertPlans(2, 3)
 		f.provider.stop()
 		assertPlans(2, 3)
@@ -223,5 +223,12 @@ func TestRetirementPlansFollowRegistry(t *testing.T) {
 	})
 }
 
-// restoreFirstVersion gives the healthy report two possible retirements.
-func restoreFirstVersion(r *report.NodeReport) { r.Snapshots[0].State = report.SnapshotRetired }
+// retainTwoOldVersions changes the healthy report so that versions 1 and 2 can be retired.
+func retainTwoOldVersions(r *report.NodeReport) {
+	r.ActiveKey.TransitVersion, r.Observations.Metadata.Seen.LatestVersion = 3, 3
+	r.Snapshots = []report.Snapshot{
+		{Key: r.Snapshots[0].Key, State: report.SnapshotRetired},
+		{Key: report.Key{KeyIDHash: strings.Repeat("E", 43), TransitVersion: 2}, State: report.SnapshotRetired},
+		{Key: *r.ActiveKey, State: report.SnapshotActive},
+	}
+}

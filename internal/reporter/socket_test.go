@@ -143,6 +143,7 @@ func TestObserveRetriesWhenRegistryChanges(t *testing.T) {
 	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {
 			p := newFakeProvider(t, healthyReport(t))
+			p.updateReport(func(r *report.NodeReport) { r.Snapshots[0].State = report.SnapshotRetired })
 			remaining := c.changes
 			p.planHandler = func(w http.ResponseWriter, before int) {
 				if remaining > 0 {
@@ -154,7 +155,7 @@ func TestObserveRetriesWhenRegistryChanges(t *testing.T) {
 				writeJSON(w, http.StatusOK, newRetirementPlan(p.nodeReport, before))
 			}
 			o := newSocketClient(p.path).observe(t.Context())
-			if o.providerFailure != nil || len(o.plans) != 1 || o.plans[0].BeforeVersion != 3 {
+			if o.providerFailure != nil || len(o.plans) != 1 || o.plans[0].BeforeVersion != 2 {
 				t.Fatalf("unexpected observation: %+v", o)
 			}
 			if n := p.requestCount("/v1/report"); n != c.reports {
@@ -194,7 +195,7 @@ func TestObservedAt(t *testing.T) {
 			defer p.mu.Unlock()
 			writeJSON(w, http.StatusOK, newRetirementPlan(p.nodeReport, before))
 		}
-		p.updateReport(restoreFirstVersion)
+		p.updateReport(retainTwoOldVersions)
 		o := newSocketClient(p.path).observe(t.Context())
 		last := len(received) - 1
 		if o.providerFailure != nil || len(o.plans) != 2 || last != changes+1 {
@@ -236,7 +237,7 @@ func TestPlanFailureAffectsOnlyItsEntry(t *testing.T) {
 			if c.name != "stalled" {
 				s.timeout = time.Minute
 			}
-			p.updateReport(restoreFirstVersion)
+			p.updateReport(retainTwoOldVersions)
 			o := s.observe(t.Context())
 			if o.providerFailure != nil || o.report == nil || len(o.plans) != 2 {
 				t.Fatalf("unexpected observation: %+v", o)

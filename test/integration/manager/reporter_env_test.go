@@ -53,6 +53,7 @@ func newReportSocket(t *testing.T, provider string) *reportSocket {
 	s := &reportSocket{path: filepath.Join(testenv.Dir(t), "report.sock"),
 		nodeReport: loadDocument[report.NodeReport](t, "node-healthy.json")}
 	s.nodeReport.Provider.Name = provider
+	s.nodeReport.Snapshots[0].State = report.SnapshotRetired // so that the node has a retirement plan
 	s.start(t)
 	t.Cleanup(s.stop)
 	return s

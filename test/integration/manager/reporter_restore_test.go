@@ -60,12 +60,12 @@ func TestReporterReplacesRestoredStatus(t *testing.T) {
 	restore()
 	socket := newReportSocket(t, provider)
 	r := runReporter(t, node, socket, newReporterConfig(t, node))
-	waitForCurrentStatus(3)
+	waitForCurrentStatus(2)
 	// Repeat the restore while the reporter is running.
 	restore()
-	waitForCurrentStatus(3)
+	waitForCurrentStatus(2)
 	socket.mu.Lock()
-	socket.nodeReport.Snapshots[1].State = report.SnapshotRemoved
+	socket.nodeReport.Snapshots[0].State = report.SnapshotRemoved
 	socket.mu.Unlock()
 	waitForCurrentStatus()
 	restore()
