@@ -54,7 +54,7 @@ func TestPlanColumns(t *testing.T) {
 	createObject(t, plan)
 
 	columns, row := getTableRow(t, "kmsrotationplans", plan.Name, false)
-	if want := []string{"Name", "Phase", "Version", "Nodes", "Converged", "Rewrite-Safe", "Retirement", "Age"}; !slices.Equal(columns, want) {
+	if want := []string{"Name", "Phase", "Version", "Nodes", "Ready", "Retirement", "Next", "Age"}; !slices.Equal(columns, want) {
 		t.Errorf("columns %v, want %v", columns, want)
 	}
 	for _, c := range columns[1:7] {
@@ -63,19 +63,19 @@ func TestPlanColumns(t *testing.T) {
 		}
 	}
 
-	plan.Status.Phase = v1alpha1.Applying
+	plan.Status.Phase = v1alpha1.Retiring
 	plan.Status.ActiveTransitVersion = 3
-	plan.Status.Summary = &v1alpha1.PlanSummary{Nodes: "3/3", Retirement: "1/3 applied"}
+	plan.Status.Summary = &v1alpha1.PlanSummary{Nodes: "3/3", Retirement: "1/3 applied", Next: "ApplyRetirement on cp-2"}
 	plan.Status.Conditions = []metav1.Condition{
-		newCondition(v1alpha1.ConditionConverged, metav1.ConditionTrue), newCondition(v1alpha1.ConditionRewriteSafe, metav1.ConditionFalse),
+		newCondition(v1alpha1.ConditionConverged, metav1.ConditionTrue), newCondition(v1alpha1.ConditionReady, metav1.ConditionFalse),
 	}
 	if err := env.client.Status().Update(t.Context(), plan, strict); err != nil {
 		t.Fatal(err)
 	}
 	_, row = getTableRow(t, "kmsrotationplans", plan.Name, true)
 	delete(row, "Age")
-	want := map[string]any{"Name": plan.Name, "Provider": "openbao-kms-workload-a", "Phase": "Applying", "Version": 3.0, "Nodes": "3/3",
-		"Converged": "True", "Rewrite-Safe": "False", "Retirement": "1/3 applied"}
+	want := map[string]any{"Name": plan.Name, "Provider": "openbao-kms-workload-a", "Phase": "Retiring", "Version": 3.0, "Nodes": "3/3",
+		"Ready": "False", "Next": "ApplyRetirement on cp-2", "Retirement": "1/3 applied"}
 	if fmt.Sprint(row) != fmt.Sprint(want) {
 		t.Errorf("row\n%v, want\n%v", row, want)
 	}
@@ -140,8 +140,8 @@ func TestPlanStatusValidation(t *testing.T) {
 		{"node without ready", fields{"nodes": []any{fields{"name": "a"}}}, "status.nodes[0].ready", "Required value"},
 		{"unknown field", fields{"phases": "Retired"}, "status.phases", "unknown field"},
 	}
-	for _, phase := range []v1alpha1.Phase{v1alpha1.Observing, v1alpha1.Rotating, v1alpha1.Settling, v1alpha1.RewriteSafe,
-		v1alpha1.AwaitingReview, v1alpha1.Approved, v1alpha1.Applying, v1alpha1.Retired, v1alpha1.Degraded} {
+	for _, phase := range []v1alpha1.Phase{v1alpha1.Observing, v1alpha1.Rotating, v1alpha1.Settling, v1alpha1.Steady,
+		v1alpha1.Rewriting, v1alpha1.Retiring, v1alpha1.Degraded} {
 		cases = append(cases, struct {
 			name   string
 			status fields

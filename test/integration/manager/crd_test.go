@@ -55,20 +55,21 @@ func planSpec(change map[string]any) map[string]any {
 
 type fields = map[string]any
 
-func withNodes(f fields) fields      { return fields{"nodes": f} }
-func withRetirement(f fields) fields { return fields{"retirement": f} }
+func withNodes(f fields) fields { return fields{"nodes": f} }
 
-func newEvidence(rewrite, backups string) fields {
-	return fields{"rewriteStartedAt": "2026-11-30T06:15:00Z", "rewrite": rewrite, "backups": backups}
+// withRetirement returns a retirement that satisfies the schema, with change applied.
+func withRetirement(change fields) fields {
+	r := fields{"beforeVersion": 2, "plannedAt": "2026-11-30T06:15:00Z", "backups": "CHG-1", "digest": digest,
+		"nodes": []fields{{"name": "cp-1", "fingerprint": "cfg1.a", "activeKeyIDHash": "k", "inMemory": true}}}
+	maps.Copy(r, change)
+	return fields{"retirement": r}
 }
 
-// withScan returns retirement evidence that contains one scan with change applied.
+// withScan returns a retirement that contains one scan with change applied.
 func withScan(change fields) fields {
 	s := fields{"sha256": digest[7:], "revision": 1}
 	maps.Copy(s, change)
-	e := newEvidence("a", "b")
-	e["scans"] = []fields{s}
-	return withRetirement(fields{"beforeVersion": 2, "evidence": e})
+	return withRetirement(fields{"scans": []fields{s}})
 }
 
 // withScanNeed is like withScan, but applies change to the scan's only entry in needs.
@@ -142,8 +143,8 @@ func TestPlanProviderNameIsImmutable(t *testing.T) {
 	// The other fields are mutable.
 	for _, err := range []error{
 		set([]any{"cp-1", "cp-2", "cp-3"}, "nodes", "names"),
-		set(int64(4), "targetTransitVersion"),
-		set(map[string]any{"beforeVersion": int64(3)}, "retirement"),
+		set("4m", "reportMaxAge"),
+		set(normalizeJSON(withRetirement(nil))["retirement"], "retirement"),
 		set("10m", "settleTime"),
 	} {
 		if err != nil {

@@ -1,7 +1,7 @@
 package manager
 
 import (
-	"strings"
+	"encoding/json"
 	"testing"
 
 	"github.com/onsi/gomega"
@@ -15,14 +15,23 @@ import (
 	"github.com/baokms/baokms/api/v1alpha1"
 )
 
+// patchSpec applies a JSON merge patch to the spec of a plan.
+func patchSpec(t *testing.T, c client.Client, plan *v1alpha1.KMSRotationPlan, spec fields, opts ...client.PatchOption) error {
+	t.Helper()
+	patch, err := json.Marshal(fields{"spec": spec})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return c.Patch(t.Context(), plan.DeepCopy(), client.RawPatch("application/merge-patch+json", patch), opts...)
+}
+
 // With the sample admission policy, an administrator outside the approver group can edit a plan but
 // cannot approve it.
 func TestApproverGroupPolicy(t *testing.T) {
 	t.Parallel()
 	plan := createObject(t, &v1alpha1.KMSRotationPlan{ObjectMeta: metav1.ObjectMeta{Name: uniqueName(t, "plan")},
 		Spec: v1alpha1.KMSRotationPlanSpec{
-			ProviderName: uniqueName(t, "p"), Nodes: v1alpha1.NodeSet{Names: []string{"cp-1"}},
-			Retirement: &v1alpha1.Retirement{BeforeVersion: 2}}})
+			ProviderName: uniqueName(t, "p"), Nodes: v1alpha1.NodeSet{Names: []string{"cp-1"}}}})
 	objects, err := readManifests("admission/approvers.yaml")
 	if err != nil {
 		t.Fatal(err)
@@ -43,28 +52,20 @@ func TestApproverGroupPolicy(t *testing.T) {
 	newUserClient := func(groups ...string) client.Client {
 		return env.clientFor(t, rest.ImpersonationConfig{UserName: "admin", Groups: append(groups, "system:masters")})
 	}
-	patchPlan := func(c client.Client, retirement string) error {
-		return c.Patch(t.Context(), plan.DeepCopy(),
-			client.RawPatch("application/merge-patch+json", []byte(`{"spec": {"retirement": `+retirement+`}}`)))
-	}
-	approval := `{"approvedDigest": "` + digest + `",
-		"evidence": {"rewriteStartedAt": "2026-11-28T09:00:00Z", "rewrite": "CHG-1", "backups": "CHG-2"}}`
 	eventually(t, func(g gomega.Gomega) { // Policies take effect asynchronously.
-		g.Expect(patchPlan(newUserClient(), `{"approvedDigest": null}`)).To(gomega.Succeed())
-		err := patchPlan(newUserClient(), approval)
+		err := patchSpec(t, newUserClient(), plan, withRetirement(nil), client.DryRunAll)
 		g.Expect(err).To(beDeniedByPolicy("bao-kms-approvers", " kms-approvers", plan.Name))
 	})
-	if err := patchPlan(newUserClient("kms-approvers"), approval); err != nil {
+	if err := patchSpec(t, newUserClient("kms-approvers"), plan, withRetirement(nil)); err != nil {
 		t.Errorf("approving as a group member: %v", err)
 	}
-	otherApproval := strings.Replace(approval, digest, "sha256:"+strings.Repeat("0", 64), 1)
-	if err := patchPlan(newUserClient(), otherApproval); !apierrors.IsForbidden(err) {
+	if err := patchSpec(t, newUserClient(), plan, withRetirement(fields{"backups": "edited"})); !apierrors.IsForbidden(err) {
 		t.Errorf("changing the approval as a non-member: got %v, want Forbidden", err)
 	}
-	if err := patchPlan(newUserClient(), `{"evidence": {"rewrite": "CHG-3"}}`); err != nil {
+	if err := patchSpec(t, newUserClient(), plan, fields{"settleTime": "6m"}); err != nil {
 		t.Errorf("editing an approved plan: %v", err)
 	}
-	if err := patchPlan(newUserClient(), `{"approvedDigest": null}`); err != nil {
+	if err := patchSpec(t, newUserClient(), plan, fields{"retirement": nil}); err != nil {
 		t.Errorf("withdrawing the approval: %v", err)
 	}
 }
@@ -87,36 +88,35 @@ func TestApprovalRequiresApproverRole(t *testing.T) {
 	editor := newUserClient("edgar", "bao-kms-viewer", "bao-kms-editor")
 	approver := newUserClient("ada", "bao-kms-viewer", "bao-kms-editor", "bao-kms-approver")
 	plan := &v1alpha1.KMSRotationPlan{ObjectMeta: metav1.ObjectMeta{Name: uniqueName(t, "plan")}, Spec: v1alpha1.KMSRotationPlanSpec{
-		ProviderName: uniqueName(t, "p"), Nodes: v1alpha1.NodeSet{Names: []string{"cp-1"}},
-		Retirement: &v1alpha1.Retirement{BeforeVersion: 2}}}
+		ProviderName: uniqueName(t, "p"), Nodes: v1alpha1.NodeSet{Names: []string{"cp-1"}}}}
 	eventually(t, func(g gomega.Gomega) { // Roles take effect asynchronously.
 		g.Expect(client.IgnoreAlreadyExists(editor.Create(t.Context(), plan))).To(gomega.Succeed())
 	})
 	deleteOnCleanup(t, plan)
-	patchPlan := func(c client.Client, digest string, opts ...client.PatchOption) error {
-		patch := `{"spec": {"retirement": {"approvedDigest": ` + digest + `,
-			"evidence": {"rewriteStartedAt": "2026-11-28T09:00:00Z", "rewrite": "CHG-1", "backups": "CHG-2"}}}}`
-		return c.Patch(t.Context(), plan.DeepCopy(), client.RawPatch("application/merge-patch+json", []byte(patch)), opts...)
-	}
-	const digest = `"sha256:000102030405060708090a0b0c0d0e0f101112131415161718191a1b1c1d1e1f"`
 	eventually(t, func(g gomega.Gomega) {
-		err := patchPlan(editor, digest, client.DryRunAll) // The policy may not be in effect yet.
+		err := patchSpec(t, editor, plan, withRetirement(nil), client.DryRunAll) // The policy may not be in effect yet.
 		g.Expect(apierrors.IsForbidden(err)).To(gomega.BeTrue())
 		g.Expect(err).To(beDeniedByPolicy("bao-kms-approval", "bao-kms-approver", "edgar"))
 	})
-	eventually(t, func(g gomega.Gomega) { g.Expect(patchPlan(approver, digest)).To(gomega.Succeed()) })
+	eventually(t, func(g gomega.Gomega) {
+		g.Expect(patchSpec(t, approver, plan, withRetirement(nil))).To(gomega.Succeed())
+	})
+	g := gomega.NewWithT(t)
+	g.Expect(patchSpec(t, editor, plan, withRetirement(fields{"beforeVersion": 3}))).To(beDeniedByPolicy("bao-kms-approval"))
+	approved := newObject(planCRD, uniqueName(t, "approved"), fields{"spec": planSpec(withRetirement(nil))})
+	g.Expect(editor.Create(t.Context(), approved, client.DryRunAll)).To(beDeniedByPolicy("bao-kms-approval"))
 	labeled := getObject(t, plan.DeepCopy())
 	labeled.Labels = map[string]string{"a": "b"}
 	if err := editor.Update(t.Context(), labeled); err != nil {
 		t.Errorf("labeling an approved plan as an editor: %v", err)
 	}
-	if err := patchPlan(editor, "null"); err != nil {
+	if err := patchSpec(t, editor, plan, fields{"retirement": nil}); err != nil {
 		t.Errorf("withdrawing the approval as an editor: %v", err)
 	}
 	if err := viewer.List(t.Context(), &v1alpha1.KMSNodeReportList{}); err != nil {
 		t.Errorf("listing reports as a viewer: %v", err)
 	}
-	if err := patchPlan(viewer, "null"); !apierrors.IsForbidden(err) {
+	if err := patchSpec(t, viewer, plan, fields{"retirement": nil}); !apierrors.IsForbidden(err) {
 		t.Errorf("editing as a viewer: got %v, want Forbidden", err)
 	}
 }

@@ -128,7 +128,7 @@ func (f *fleet) healthyStatus(version, generation int) v1alpha1.KMSNodeReportSta
 	r.Provider.Name = f.provider
 	r.ActiveKey = &report.Key{KeyIDHash: f.keyHash(version), TransitVersion: version}
 	r.Registry.Generation, r.Registry.StateHash = uint64(generation), stateHash(generation)
-	r.Observations.Metadata.Seen.MinEncryptionVersion = version
+	r.Observations.Metadata.Seen.MinEncryptionVersion, r.Observations.Metadata.Seen.MinDecryptionVersion = 0, 1
 	r.Snapshots = nil
 	for v := 1; v <= version; v++ {
 		state := report.SnapshotRetired
@@ -137,7 +137,9 @@ func (f *fleet) healthyStatus(version, generation int) v1alpha1.KMSNodeReportSta
 		}
 		r.Snapshots = append(r.Snapshots, report.Snapshot{Key: report.Key{KeyIDHash: f.keyHash(v), TransitVersion: v}, State: state})
 	}
-	return v1alpha1.KMSNodeReportStatus{ObservedAt: &metav1.Time{Time: now}, Report: r}
+	keys := []string{f.keyHash(version)}
+	return v1alpha1.KMSNodeReportStatus{ObservedAt: &metav1.Time{Time: now}, Report: r,
+		APIServer: &v1alpha1.APIServerReport{KeyIDHashes: keys, WriteKeyIDHashes: keys}}
 }
 
 // writeReport creates or updates a node's report.
@@ -189,7 +191,7 @@ func (f *fleet) finishSettling(p *v1alpha1.KMSRotationPlan, before v1alpha1.KMSR
 		g.Expect(time.Since(before.ConvergedSince.Time)).To(gomega.BeNumerically(">", settle))
 	})
 	f.updateSpec(p, func(s *v1alpha1.KMSRotationPlanSpec) { s.SettleTime.Duration = settle })
-	after := f.waitForPhase(p, v1alpha1.RewriteSafe)
+	after := f.waitForPhase(p, v1alpha1.Steady)
 	if !after.ConvergedSince.Equal(before.ConvergedSince) || after.RewriteSafeAfter.Sub(after.ConvergedSince.Time) != settle {
 		f.t.Errorf("settle period changed from [%v, %v] to [%v, %v]", before.ConvergedSince,
 			before.RewriteSafeAfter, after.ConvergedSince, after.RewriteSafeAfter)

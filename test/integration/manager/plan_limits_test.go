@@ -14,10 +14,15 @@ import (
 
 // expectNotEvaluated checks that every condition reports why the plan was not evaluated.
 func expectNotEvaluated(g gomega.Gomega, s v1alpha1.KMSRotationPlanStatus, reason, detail string) {
-	g.Expect(s.Conditions).To(gomega.HaveLen(11))
+	g.Expect(s.Conditions).To(gomega.HaveLen(9))
 	for _, c := range s.Conditions {
 		want := metav1.ConditionUnknown
-		if c.Type == v1alpha1.ConditionReady {
+		switch c.Type {
+		case v1alpha1.ConditionReconciling:
+			continue
+		case v1alpha1.ConditionStalled:
+			want = metav1.ConditionTrue
+		case v1alpha1.ConditionReady:
 			want = metav1.ConditionFalse
 		}
 		g.Expect([]any{c.Status, c.Reason}).To(gomega.Equal([]any{want, reason}), c.Type)
@@ -48,7 +53,7 @@ func TestStatusTooLarge(t *testing.T) {
 	f.waitForStatus(oversized, func(g gomega.Gomega, s v1alpha1.KMSRotationPlanStatus) {
 		expectNotEvaluated(g, s, assess.ReasonStatusTooLarge, "2 nodes")
 	})
-	f.waitForPhase(small, v1alpha1.RewriteSafe)
+	f.waitForPhase(small, v1alpha1.Steady)
 	// Retries must be limited, because a rejected write is as expensive as a successful one.
 	rejected := 0
 	for _, e := range rec.recordedRequests() {
@@ -62,5 +67,5 @@ func TestStatusTooLarge(t *testing.T) {
 	for _, n := range f.nodeNames(nodes) {
 		f.writeReport(n, f.healthyStatus(3, 7))
 	}
-	f.waitForPhase(oversized, v1alpha1.RewriteSafe)
+	f.waitForPhase(oversized, v1alpha1.Steady)
 }

@@ -57,7 +57,7 @@ func TestNodesBySelector(t *testing.T) {
 	waitForNodes(two.Name)
 	one := createNode(1, nil)
 	f.writeReport(two.Name, f.healthyStatus(3, 7))
-	f.waitForPhase(p, v1alpha1.RewriteSafe)
+	f.waitForPhase(p, v1alpha1.Steady)
 
 	setLabels := func(o *corev1.Node, labels map[string]string) {
 		t.Helper()
@@ -74,7 +74,7 @@ func TestNodesBySelector(t *testing.T) {
 	}
 	// The new node's report triggers a reconciliation of the plan.
 	f.writeReport(one.Name, f.healthyStatus(3, 7))
-	f.waitForPhase(p, v1alpha1.RewriteSafe)
+	f.waitForPhase(p, v1alpha1.Steady)
 	setLabels(two, map[string]string{f.provider: "no"})
 	waitForNodes(one.Name)
 	if err := env.client.Delete(t.Context(), one); err != nil {
@@ -111,7 +111,7 @@ func TestNodeSelectorErrors(t *testing.T) {
 	})
 	named := f.createPlan("named", 1, nil)
 	f.writeReport(f.nodeName(1), f.healthyStatus(3, 7))
-	f.waitForPhase(named, v1alpha1.RewriteSafe)
+	f.waitForPhase(named, v1alpha1.Steady)
 	bad := f.createPlan("bad", 0, func(s *v1alpha1.KMSRotationPlanSpec) {
 		s.Nodes = v1alpha1.NodeSet{Selector: &metav1.LabelSelector{MatchLabels: map[string]string{"no key": "x"}}}
 	})
@@ -124,5 +124,18 @@ func TestNodeSelectorErrors(t *testing.T) {
 	mu.Lock()
 	hidden = false
 	mu.Unlock()
-	f.waitForPhase(selected, v1alpha1.RewriteSafe)
+	f.waitForPhase(selected, v1alpha1.Steady)
+}
+
+func TestNodesDefaultToControlPlane(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t)
+	for i, labels := range []map[string]string{{v1alpha1.ControlPlaneLabel: ""}, {v1alpha1.ControlPlaneLabel: "true"}, nil} {
+		createObject(t, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: f.nodeName(i + 1), Labels: labels}})
+	}
+	f.startManager(env.api.RESTConfig(), nil)
+	f.waitForStatus(f.createPlan("plan", 0, nil), func(g gomega.Gomega, s v1alpha1.KMSRotationPlanStatus) {
+		g.Expect(s.Nodes).To(gomega.ContainElements(gomega.HaveField("Name", f.nodeName(1)), gomega.HaveField("Name", f.nodeName(2))))
+		g.Expect(s.Nodes).NotTo(gomega.ContainElement(gomega.HaveField("Name", f.nodeName(3))))
+	})
 }

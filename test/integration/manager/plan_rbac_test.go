@@ -91,12 +91,12 @@ func (f *fleet) runPlanLifecycle() *v1alpha1.KMSRotationPlan {
 	createObject(f.t, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: f.nodeName(1), Labels: role}})
 	p := f.createPlan("plan", 0, func(s *v1alpha1.KMSRotationPlanSpec) {
 		s.Nodes = v1alpha1.NodeSet{Selector: &metav1.LabelSelector{MatchLabels: role}}
-		s.Rewrite = &v1alpha1.Rewrite{Start: v1alpha1.WhenSafe, Resources: []string{"secrets"}}
+		s.Rewrite = &v1alpha1.Rewrite{Resources: []string{"secrets"}}
 	})
 	for range 2 {
 		f.writeReport(f.nodeName(1), f.healthyStatus(3, 7))
 		f.setNodeOwner(f.nodeName(1))
-		f.waitForPhase(p, v1alpha1.RewriteSafe)
+		f.waitForPhase(p, v1alpha1.Rewriting)
 		f.waitForMigration(p)
 		f.writeReport(f.nodeName(1), v1alpha1.KMSNodeReportStatus{})
 		f.waitForPhase(p, v1alpha1.Observing)

@@ -33,7 +33,7 @@ func TestConflictTriggersReevaluation(t *testing.T) {
 		if isStatusPatch(r, target) {
 			once.Do(func() {
 				// The spec changes after it was read and before the status is written.
-				change := []byte(`{"spec":{"targetTransitVersion":4}}`)
+				change := []byte(`{"spec":{"nodes":{"names":["absent"]}}}`)
 				o := &v1alpha1.KMSRotationPlan{ObjectMeta: metav1.ObjectMeta{Name: target}}
 				if err := env.client.Patch(context.Background(), o, client.RawPatch("application/merge-patch+json", change)); err != nil {
 					t.Error(err)
@@ -44,10 +44,10 @@ func TestConflictTriggersReevaluation(t *testing.T) {
 	}
 	f.startManager(rec.wrapConfig(env.api.RESTConfig()), nil)
 	s := f.waitForStatus(p, func(g gomega.Gomega, s v1alpha1.KMSRotationPlanStatus) {
-		g.Expect(conditionState(s, v1alpha1.ConditionConverged)).To(gomega.Equal("False NotTargetVersion"))
+		g.Expect(conditionState(s, v1alpha1.ConditionConverged)).To(gomega.Equal("False NodesNotReporting"))
 	})
-	if s.NewestKey == nil {
-		t.Error("status.newestKey is not set")
+	if len(s.History) != 0 {
+		t.Errorf("history = %+v, which comes from the outdated plan", s.History)
 	}
 	var statusCodes []int
 	for _, e := range rec.recordedRequests() {
@@ -91,5 +91,5 @@ func TestManagerWaitsForCRDs(t *testing.T) {
 		g.Expect(rejected).To(gomega.BeNumerically(">", 0))
 		hidden = false
 	})
-	f.waitForPhase(p, v1alpha1.RewriteSafe)
+	f.waitForPhase(p, v1alpha1.Steady)
 }

@@ -34,7 +34,7 @@ func (f *fleet) setNodeOwner(node string) {
 func (f *fleet) waitForMigration(p *v1alpha1.KMSRotationPlan) {
 	f.t.Helper()
 	s := f.waitForStatus(p, func(g gomega.Gomega, s v1alpha1.KMSRotationPlanStatus) {
-		g.Expect(conditionState(s, v1alpha1.ConditionRewritten)).To(gomega.Equal("False Rewriting"))
+		g.Expect(conditionState(s, v1alpha1.ConditionRewritten)).To(gomega.Equal("False MigrationPending"))
 	})
 	m := &storagemigrationv1.StorageVersionMigration{ObjectMeta: metav1.ObjectMeta{Name: s.Rewrite.Resources[0].Migration}}
 	eventually(f.t, func(g gomega.Gomega) {
@@ -67,10 +67,10 @@ func TestRewriteWaitsForMigrationAPI(t *testing.T) {
 	f.writeReport(f.nodeName(1), f.healthyStatus(3, 7))
 	f.setNodeOwner(f.nodeName(1))
 	p := f.createPlan("plan", 1, func(s *v1alpha1.KMSRotationPlanSpec) {
-		s.Rewrite = &v1alpha1.Rewrite{Start: v1alpha1.WhenSafe, Resources: []string{"secrets", "example.org/things"}}
+		s.Rewrite = &v1alpha1.Rewrite{Resources: []string{"secrets", "example.org/things"}}
 	})
 	f.startManager(rec.wrapConfig(env.api.RESTConfig()), nil)
-	f.waitForPhase(p, v1alpha1.RewriteSafe)
+	f.waitForPhase(p, v1alpha1.Rewriting)
 	f.waitForStatus(p, func(g gomega.Gomega, s v1alpha1.KMSRotationPlanStatus) {
 		g.Expect(conditionState(s, v1alpha1.ConditionRewritten)).To(gomega.Equal("False NoMigrationAPI"))
 	})
@@ -90,7 +90,7 @@ func TestRewriteWaitsForEtcdSpace(t *testing.T) {
 	f.writeReport(f.nodeName(1), f.healthyStatus(3, 7))
 	f.setNodeOwner(f.nodeName(1))
 	p := f.createPlan("plan", 1, func(s *v1alpha1.KMSRotationPlanSpec) {
-		s.Rewrite = &v1alpha1.Rewrite{Start: v1alpha1.WhenSafe, Resources: []string{"secrets"}, EtcdQuotaBytes: 64 << 10}
+		s.Rewrite = &v1alpha1.Rewrite{Resources: []string{"secrets"}, EtcdQuotaBytes: 64 << 10}
 	})
 	rec := &requestRecorder{}
 	f.startManager(rec.wrapConfig(env.api.RESTConfig()), nil)

@@ -59,10 +59,10 @@ func TestManagerRevertsExternalStatus(t *testing.T) {
 	p := f.createPlan("plan", 1, nil)
 	f.writeReport(f.nodeName(1), f.healthyStatus(3, 7))
 	f.startManager(env.api.RESTConfig(), nil)
-	f.waitForPhase(p, v1alpha1.RewriteSafe)
+	f.waitForPhase(p, v1alpha1.Steady)
 	want := p.Status.DeepCopy()
 	f.writeStatus(p, func(s *v1alpha1.KMSRotationPlanStatus) {
-		s.Phase, s.ActiveTransitVersion, s.Summary = v1alpha1.Retired, 9, nil
+		s.Phase, s.ActiveTransitVersion, s.Summary = v1alpha1.Retiring, 9, nil
 		s.Nodes = append(s.Nodes, v1alpha1.NodeStatus{Name: "ghost", Ready: true})
 		s.Retirement = &v1alpha1.RetirementStatus{BeforeVersion: 3, Digest: "sha256:" + strings.Repeat("0", 64)}
 		s.Conditions = append(s.Conditions,
@@ -102,7 +102,7 @@ func TestRestoredSettlePeriodIsReset(t *testing.T) {
 	p := f.createPlan("plan", 1, nil)
 	f.writeReport(f.nodeName(1), f.healthyStatus(3, 7))
 	stop := f.startManager(env.api.RESTConfig(), nil)
-	f.waitForPhase(p, v1alpha1.RewriteSafe)
+	f.waitForPhase(p, v1alpha1.Steady)
 	stop()
 	own := getObject(t, p).Status.DeepCopy()
 	if err := env.client.Delete(t.Context(), p); err != nil {

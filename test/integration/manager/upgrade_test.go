@@ -47,11 +47,7 @@ func TestOutdatedCRDs(t *testing.T) {
 			version.AdditionalPrinterColumns = nil
 		} else {
 			delete(version.Schema.OpenAPIV3Schema.Properties["status"].Properties, "validUntil")
-			retirement := spec.Properties["retirement"].Properties
-			evidence := retirement["evidence"]
-			delete(evidence.Properties, "rewriteStartedAt")
-			evidence.Required = []string{"rewrite", "backups"}
-			retirement["evidence"] = evidence
+			delete(spec.Properties, "retirement")
 		}
 		older = append(older, crd)
 	}
@@ -66,11 +62,9 @@ func TestOutdatedCRDs(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// Create an approved plan that uses the older schema.
+	// Create a plan that uses the older schema.
 	old := newObject("KMSRotationPlan", "old",
-		fields{"spec": fields{"providerName": "p", "nodes": fields{"names": []any{"cp-1"}}, "settleTime": "0s",
-			"retirement": fields{"beforeVersion": 2, "approvedDigest": "sha256:" + strings.Repeat("0", 64),
-				"evidence": fields{"rewrite": "CHG-1", "backups": "CHG-2"}}}})
+		fields{"spec": fields{"providerName": "p", "nodes": fields{"names": []any{"cp-1"}}, "settleTime": "0s"}})
 	if err := c.Create(t.Context(), old); err != nil {
 		t.Fatal(err)
 	}
