@@ -85,7 +85,7 @@ var invalidPlanSpecs = []invalidSpec{
 	{"retirement without nodes", withRetirement(fields{"nodes": []fields{}}), "spec.retirement.nodes", "at least 1 items"},
 	{"truncated digest", withRetirement(fields{"digest": digest[:70]}), "spec.retirement.digest", "should match"},
 	{"scan hash with a prefix", withScan(fields{"sha256": digest}), "spec.retirement.scans[0].sha256", "may not be more than 64"},
-	{"truncated scan hash", withScan(fields{"sha256": digest[8:]}), "spec.retirement.scans[0].sha256", celRule},
+	{"truncated scan hash", withScan(fields{"sha256": digest[8:]}), "spec.retirement.scans[0].sha256", "should match"},
 	{"scan revision 0", withScan(fields{"revision": 0}), "spec.retirement.scans[0].revision", "greater than or equal to 1"},
 	{"negative afterRevision", withScan(fields{"afterRevision": -1}),
 		"spec.retirement.scans[0].afterRevision", "greater than or equal to 1"},
