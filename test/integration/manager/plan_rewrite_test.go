@@ -67,17 +67,19 @@ func TestRewriteWaitsForMigrationAPI(t *testing.T) {
 	f.writeReport(f.nodeName(1), f.healthyStatus(3, 7))
 	f.setNodeOwner(f.nodeName(1))
 	p := f.createPlan("plan", 1, func(s *v1alpha1.KMSRotationPlanSpec) {
-		s.Rewrite = &v1alpha1.Rewrite{Resources: []string{"secrets", "example.org/things"}}
+		s.Rewrite = &v1alpha1.Rewrite{Resources: []string{"secrets"}}
 	})
 	f.startManager(rec.wrapConfig(env.api.RESTConfig()), nil)
 	f.waitForPhase(p, v1alpha1.Rewriting)
 	f.waitForStatus(p, func(g gomega.Gomega, s v1alpha1.KMSRotationPlanStatus) {
 		g.Expect(conditionState(s, v1alpha1.ConditionRewritten)).To(gomega.Equal("False NoMigrationAPI"))
 	})
+	f.updateSpec(p, func(s *v1alpha1.KMSRotationPlanSpec) { s.Rewrite.Resources = []string{"secrets", "example.org/things"} })
 	available.Store(true)
 	f.waitForStatus(p, func(g gomega.Gomega, s v1alpha1.KMSRotationPlanStatus) {
 		f.writeReport(f.nodeName(1), f.healthyStatus(3, 7)) // Simulate a heartbeat.
 		g.Expect(conditionState(s, v1alpha1.ConditionRewritten)).To(gomega.Equal("False InvalidResources"))
+		g.Expect(s.Rewrite.Resources).To(gomega.HaveLen(2), "the migration of Secrets has not started")
 	})
 	f.updateSpec(p, func(s *v1alpha1.KMSRotationPlanSpec) { s.Rewrite.Resources = []string{"secrets"} })
 	f.waitForMigration(p)
