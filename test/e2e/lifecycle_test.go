@@ -109,7 +109,7 @@ func (l *lifecycle) applyManifestVariants() {
 	defer l.writeManifest(manifest)
 
 	foreign := testenv.Provider(l.t, l.OpenBao, framework.ProviderConfig{Fields: map[string]any{"transit.keyIdScope.clusterId": "other"}})
-	l.assertRejected(foreign, s.Next.Command, "cluster")
+	l.assertRejected(foreign, s.Next.Command, "another cluster")
 	must(l.t, foreign.Stop())
 
 	l.writeManifest(strings.ReplaceAll(manifest, "CHG-1043", "CHG-9999"))
@@ -134,7 +134,7 @@ func (l *lifecycle) rotateDuringRetirement() {
 	if got := l.rotateKey().Retirement; got.State != v1alpha1.ApprovalLapsed || got.Reason != "KeyRotated" {
 		l.t.Errorf("retirement after a rotation = %+v, want Lapsed with reason KeyRotated", *got)
 	}
-	l.assertRejected(l.providers()[outdated.Node], outdated.Command, "rotated")
+	l.assertRejected(l.providers()[outdated.Node], outdated.Command, fmt.Sprint("version ", l.version))
 	l.finishRetirement()
 	l.waitForRewrite()
 }
