@@ -110,7 +110,7 @@ func (d *demo) run(ctx context.Context) error {
 		}},
 		{"Rotate the key", []step{
 			newStep("Start the optional manager and create a KMSRotationPlan",
-				d.installCommands, d.installManifests, d.startReporter, d.startManager, d.createPlan, d.followAdvice("Rewrite")),
+				d.installCommands, d.installManifests, d.startReporter, d.startManager, d.createPlan),
 			// The restart saves time. A running API server detects the new key_id within a minute.
 			newStep("Rotate the Transit key and wait until the provider promotes version 2",
 				d.followAdvice("None"), d.waitForPendingVersion, d.waitForPromotion, d.restartAPIServer),

@@ -208,7 +208,7 @@ func (l *lifecycle) assertHistory(want ...int32) {
 	var got []int32
 	for _, key := range l.followAdviceUntil(v1alpha1.ActionNone).History {
 		got = append(got, key.TransitVersion)
-		if key.RewrittenAt == nil || (key.RetiredAt == nil) != (key.TransitVersion == l.version) {
+		if key.TransitVersion > 1 && key.RewrittenAt == nil || (key.RetiredAt == nil) != (key.TransitVersion == l.version) {
 			l.t.Errorf("unexpected history entry: %+v", key)
 		}
 	}

@@ -183,7 +183,7 @@ func TestPlanManagedRewrite(t *testing.T) {
 	f.RotateKey(3)
 	waitForStage("second rewrite pending", v1alpha1.Rewriting, conditions{
 		"Converged": isTrue("AllAgree", "version 3"),
-		"Rewritten": isFalse("Rewriting", "secrets", "configmaps", "kubectl get storageversionmigrations"),
+		"Rewritten": isFalse("MigrationPending", "secrets", "configmaps", "kubectl get storageversionmigrations"),
 	})
 	// The manager updates the status before it creates the migrations.
 	poll.UntilSuccess(t, "two more migrations", func() error {

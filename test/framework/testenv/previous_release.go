@@ -12,7 +12,7 @@ import (
 )
 
 // baselineCommit is the version that upgrade tests start from until a release is tagged.
-const baselineCommit = "99592b09c160abd40e901a72ec8635f664307328"
+const baselineCommit = "55a5a01ff05f22d21934cf9518f7016ab988c595"
 
 // PreviousRelease extracts the source of the newest release tag before HEAD into a temporary
 // directory and returns its path. Run `make build` there to obtain the binaries. A shallow clone is
