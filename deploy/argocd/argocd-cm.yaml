@@ -51,6 +51,9 @@ data:
       if condition.type == "ProviderReachable" and condition.status ~= "True" then
         return {status = "Degraded", message = condition.message}
       end
+      if condition.type == "APIServerEncrypting" and condition.status == "False" then
+        return {status = "Degraded", message = condition.message}
+      end
     end
     if status.report == nil then
       return {status = "Progressing", message = "The provider has not reported yet."}

@@ -89,19 +89,25 @@ func (component assets) loadAlerts(t testing.TB) []alert {
 	return all
 }
 
-// loadHeadingURLs returns the URL of every heading in docs/*.md.
+// loadHeadingURLs returns the URL of every page in docs/ and of its headings.
 func loadHeadingURLs(t *testing.T) map[string]bool {
 	pages, err := filepath.Glob(repoPath(t, "docs", "*.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
+	guides, err := filepath.Glob(repoPath(t, "docs", "*", "*.md"))
+	if err != nil {
+		t.Fatal(err)
+	}
 	punctuation, all := regexp.MustCompile(`[^\p{L}\p{N}\- _]`), map[string]bool{}
-	for _, page := range pages {
-		name := filepath.Base(page)
+	for _, page := range append(pages, guides...) {
+		name := strings.TrimPrefix(page, repoPath(t, "docs")+"/")
+		url := "https://github.com/baokms/baokms/blob/main/docs/" + name
+		all[url] = true
 		for line := range strings.Lines(readRepoFile(t, "docs", name)) {
 			if strings.HasPrefix(line, "#") {
 				heading := punctuation.ReplaceAllString(strings.ToLower(strings.TrimSpace(strings.TrimLeft(line, "#"))), "")
-				all["https://github.com/baokms/baokms/blob/main/docs/"+name+"#"+strings.ReplaceAll(heading, " ", "-")] = true
+				all[url+"#"+strings.ReplaceAll(heading, " ", "-")] = true
 			}
 		}
 	}
@@ -109,7 +115,7 @@ func loadHeadingURLs(t *testing.T) map[string]bool {
 }
 
 // The rules must pass promtool's checks and unit tests. Each alert needs a test in which it fires
-// and a runbook URL that points to an existing heading.
+// and a runbook URL that points to an existing page or heading.
 func TestAlertingRules(t *testing.T) {
 	headings := loadHeadingURLs(t)
 	for _, component := range allAssets {
@@ -126,9 +132,7 @@ func TestAlertingRules(t *testing.T) {
 			}
 			tests := readRepoFile(t, "deploy", "prometheus", component.rules+"_test.yaml")
 			for _, a := range component.loadAlerts(t) {
-				// The trailing comma matches expected samples, which have more labels, but not
-				// queries.
-				if !strings.Contains(tests, `ALERTS{alertname="`+a.Alert+`",alertstate="firing",`) {
+				if !expectsFiring(tests, a.Alert) {
 					t.Errorf("no rule test expects %s to fire", a.Alert)
 				}
 				if url := a.Annotations["runbook_url"]; !headings[url] {
@@ -137,6 +141,14 @@ func TestAlertingRules(t *testing.T) {
 			}
 		})
 	}
+}
+
+// expectsFiring reports whether a promtool test file expects the alert as an ALERTS sample or in
+// exp_alerts.
+func expectsFiring(tests, name string) bool {
+	// The trailing comma matches expected samples, which have more labels, but not queries.
+	return strings.Contains(tests, `ALERTS{alertname="`+name+`",alertstate="firing",`) ||
+		regexp.MustCompile(`alertname: `+name+`\s+eval_time: \w+\s+exp_alerts:\s+- exp_labels`).MatchString(tests)
 }
 
 // panel is a panel's title and its queries.

@@ -116,6 +116,7 @@ func declaredPhases(t *testing.T) []string {
 func createFixtures(t *testing.T, c *clustertest.Cluster) {
 	t.Helper()
 	c.Kubectl(t, "apply", "--server-side", "-k", repoPath(t, "config", "default"))
+	c.Kubectl(t, "apply", "--server-side", "-k", repoPath(t, "config", "openbao-base"))
 	c.Kubectl(t, "apply", "--server-side", "-k", repoPath(t, "config", "openbao"))
 	c.Kubectl(t, "apply", "--server-side", "-f", repoPath(t, "deploy", "kube-state-metrics", "cluster-role.yaml"))
 	c.Kubectl(t, "wait", "--for=condition=Established", "crd", "--all")
@@ -148,12 +149,17 @@ func createFixtures(t *testing.T, c *clustertest.Cluster) {
 	degraded := leaderless.DeepCopy()
 	degraded.Name = "degraded"
 	degraded.Spec.Snapshots = &v1alpha1.Snapshots{ClaimName: "snapshots"}
+	degraded.Spec.RestoreDrills = &v1alpha1.RestoreDrills{}
 	condition := func(kind, reason string) []metav1.Condition {
 		return []metav1.Condition{{Type: kind, Status: metav1.ConditionFalse, Reason: reason, LastTransitionTime: metav1.Now()}}
 	}
 	leaderless.Status.Conditions = condition(v1alpha1.ConditionAvailable, "NoLeader")
 	degraded.Status.Conditions = condition(v1alpha1.ConditionStorageReady, "ResizeFailed")
 	degraded.Status.Voters = &v1alpha1.Voters{Desired: 3, Joined: 3, Healthy: 2}
+	degraded.Status.KMSKeys = []v1alpha1.KMSKeyStatus{{MountPath: "transit", KeyName: "k", Exists: true, LatestVersion: 2, BackedUpVersion: 1}}
+	degraded.Status.Certificates = []v1alpha1.CertificateStatus{
+		{Name: "tls-ca", NotAfter: metav1.Now()}, {Name: "next-tls-ca", NotAfter: metav1.Now()},
+	}
 	createWithStatus(t, c, leaderless)
 	createWithStatus(t, c, degraded)
 }
