@@ -32,8 +32,8 @@ type SealStatus struct {
 // CertificateStatus describes a certificate that the cluster depends on.
 type CertificateStatus struct {
 	// Name is serving for the serving certificate, tls-ca for its issuer chain, next-tls-ca for a
-	// managed CA that is published but not yet in use, or admin-ca for the CA that OpenBao trusts
-	// for administrator logins.
+	// managed CA that is published but not yet in use, admin-ca for the CA that OpenBao trusts
+	// for administrator logins, or seal-ca or s3-ca for the ca.crt of the seal or the backup store.
 	Name string `json:"name"`
 	// NotAfter is the expiry time.
 	NotAfter metav1.Time `json:"notAfter"`

@@ -3654,8 +3654,8 @@ spec:
                     name:
                       description: |-
                         Name is serving for the serving certificate, tls-ca for its issuer chain, next-tls-ca for a
-                        managed CA that is published but not yet in use, or admin-ca for the CA that OpenBao trusts
-                        for administrator logins.
+                        managed CA that is published but not yet in use, admin-ca for the CA that OpenBao trusts
+                        for administrator logins, or seal-ca or s3-ca for the ca.crt of the seal or the backup store.
                       type: string
                     notAfter:
                       description: NotAfter is the expiry time.

@@ -123,7 +123,7 @@ groups:
       - alert: OpenBaoCAExpiring
         expr: >-
           max by (cluster, openbao_namespace, openbao, certificate) (
-            last_over_time(baokms_openbao_certificate_expiration_timestamp_seconds{certificate=~"tls-ca|admin-ca"}[1m30s])
+            last_over_time(baokms_openbao_certificate_expiration_timestamp_seconds{certificate=~"(tls|admin|seal|s3)-ca"}[1m30s])
           ) - time() < 28 * 86400
         for: 15m
         labels:
@@ -133,8 +133,8 @@ groups:
             OpenBao {{ $labels.openbao }}{{ with $labels.cluster }} of cluster {{ . }}{{ end }}:
             {{ $labels.certificate }} expires within 28 days
           description: >-
-            Clients cannot connect after tls-ca expires, and administrators cannot log in after admin-ca
-            expires. Replace the CA as described in the runbook.
+            An expired CA breaks client connections (tls-ca), administrator logins (admin-ca), unsealing
+            (seal-ca) or backups (s3-ca). Replace the CA as described in the runbook.
           runbook_url: https://github.com/baokms/baokms/blob/main/docs/openbao/tls.md
 
       # The controller also starts a rotation by itself, but it cannot update the clients.

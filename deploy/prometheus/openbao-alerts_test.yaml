@@ -47,8 +47,8 @@ tests:
             exp_annotations:
               summary: 'OpenBao bao of cluster m: admin-ca expires within 28 days'
               description: >-
-                Clients cannot connect after tls-ca expires, and administrators cannot log in after admin-ca
-                expires. Replace the CA as described in the runbook.
+                An expired CA breaks client connections (tls-ca), administrator logins (admin-ca), unsealing
+                (seal-ca) or backups (s3-ca). Replace the CA as described in the runbook.
               runbook_url: https://github.com/baokms/baokms/blob/main/docs/openbao/tls.md
       - {alertname: OpenBaoCARotationPending, eval_time: 10m, exp_alerts: []}
       - alertname: OpenBaoCARotationPending

@@ -26,6 +26,8 @@ const (
 	certificateCA      = "tls-ca"
 	certificateNextCA  = "next-tls-ca"
 	certificateAdminCA = "admin-ca"
+	certificateSealCA  = "seal-ca"
+	certificateS3CA    = "s3-ca"
 )
 
 // minCAValidity is the remaining validity of a CA below which the cluster is Degraded.
@@ -128,7 +130,8 @@ func (rc *reconciliation) reconcilePrerequisites(ctx context.Context) error {
 		rc.setCondition(v1alpha1.ConditionPrerequisitesMet, metav1.ConditionUnknown, reasonPending,
 			"The administrator CA cannot be read from OpenBao: %s.", formatError(adminErr))
 	default:
-		rc.markTrue(v1alpha1.ConditionPrerequisitesMet, reasonPrerequisitesMet, "No StorageClass is missing, and no CA is about to expire.")
+		rc.markTrue(v1alpha1.ConditionPrerequisitesMet, reasonPrerequisitesMet,
+			"No StorageClass is missing, and no CA in status.certificates is about to expire.")
 	}
 	return nil
 }
@@ -137,6 +140,8 @@ func (rc *reconciliation) checkCAExpiry() *initWait {
 	for _, ca := range []struct{ name, consequence string }{
 		{certificateCA, "clients cannot connect"},
 		{certificateAdminCA, "administrators cannot log in with certificates"},
+		{certificateSealCA, "OpenBao cannot unseal"},
+		{certificateS3CA, "backups fail"},
 	} {
 		if expiry := rc.recordedExpiry(ca.name); !expiry.IsZero() && expiry.Sub(rc.now()) < minCAValidity {
 			return newInitWait(reasonCAExpiring, "Certificate %s is valid only until %s, after which %s. Replace it; see docs/openbao/tls.md.",
@@ -164,8 +169,29 @@ func (rc *reconciliation) recordCertificates(ctx context.Context, adminExpiry ti
 		}
 		add(certificateNextCA, certs.NextCAExpiry(secret.Data))
 	}
+	for _, ca := range listExternalCAs(&rc.cluster.Spec) {
+		secret, err := rc.getSecretOrEmpty(ctx, ca.secretName)
+		if err != nil {
+			return err
+		}
+		add(ca.name, certs.LatestExpiry(secret.Data[certs.CA]))
+	}
 	rc.cluster.Status.Certificates = certificates
 	return nil
+}
+
+// externalCA is the ca.crt in a Secret that verifies a service on which the cluster depends.
+type externalCA struct{ name, secretName string }
+
+func listExternalCAs(spec *v1alpha1.OpenBaoClusterSpec) []externalCA {
+	var cas []externalCA
+	if spec.Seal.SecretName != "" {
+		cas = append(cas, externalCA{certificateSealCA, spec.Seal.SecretName})
+	}
+	if s := spec.Snapshots; s != nil && s.S3 != nil && s.S3.CASecretName != "" {
+		cas = append(cas, externalCA{certificateS3CA, s.S3.CASecretName})
+	}
+	return cas
 }
 
 func (rc *reconciliation) recordedExpiry(name string) time.Time {

@@ -372,3 +372,21 @@ func TestPrerequisitesAreRecheckedAfterInitialization(t *testing.T) {
 	f.cluster.Spec.Storage.StorageClassName = new("deleted")
 	expect(metav1.ConditionFalse, reasonStorageClassMissing)
 }
+
+func TestExpiringExternalCAsAreReported(t *testing.T) {
+	expiring, _, err := certs.EnsureCA(nil, certs.RotationRequest{}, time.Now().AddDate(0, 0, -3649))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, spec := range map[string]v1alpha1.OpenBaoClusterSpec{
+		certificateSealCA: {Seal: v1alpha1.Seal{SecretName: "external"}},
+		certificateS3CA:   {Snapshots: &v1alpha1.Snapshots{S3: &v1alpha1.S3Store{CASecretName: "external"}}},
+	} {
+		secret := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Name: "external"}, Data: map[string][]byte{certs.CA: expiring[certs.Cert]}}
+		rc := newTestReconciliation(t, &v1alpha1.OpenBaoCluster{Spec: spec}, secret)
+		if err := rc.reconcilePrerequisites(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		rc.expectCondition(t, v1alpha1.ConditionPrerequisitesMet, metav1.ConditionFalse, reasonCAExpiring, name)
+	}
+}
