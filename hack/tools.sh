@@ -80,7 +80,8 @@ if [ ! -d "$dir/ansible" ]; then
 	echo "tools: downloading ansible-core"
 	# The test machines have only Debian's Python.
 	python3 -m pip --python /usr/bin/python3 install --quiet --disable-pip-version-check --root-user-action=ignore \
-		--only-binary=:all: --target "$work/ansible" ansible-core==2.19.3 ||
+		--only-binary=:all: --target "$work/ansible" ansible-core==2.19.3 \
+		cryptography==51.0.1 ||
 		fail "the download failed; install Debian's python3-pip and check the network connection"
 	mv "$work/ansible" "$dir/ansible"
 fi

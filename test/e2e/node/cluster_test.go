@@ -23,8 +23,10 @@ const (
 	initialVersion = "v1.37.1"
 	upgradeVersion = "v1.37.2"
 
-	// ignoreHostChecks skips kubeadm's checks of the host's kernel and size.
-	ignoreHostChecks = " --ignore-preflight-errors=SystemVerification,NumCPU,Swap"
+	// ignoreHostChecks skips the kubeadm checks that depend on the host's kernel, size or speed, or
+	// on CoreDNS.
+	ignoreHostChecks = " --ignore-preflight-errors=SystemVerification,NumCPU,Swap,CreateJob," +
+		"CoreDNSUnsupportedPlugins,CoreDNSMigration"
 
 	etcdDatabase = "/var/lib/etcd/member/snap/db"
 	etcdWAL      = "/var/lib/etcd/member/wal"
@@ -84,8 +86,13 @@ func bootDebian(t *testing.T) *Node {
 
 func waitForSystemd(t *testing.T, n *Node) {
 	t.Helper()
-	poll.Eventually(t, n.Path("/opt/conf/debian.sh")).WithTimeout(operationTimeout).
-		Should(gomega.BeARegularFile(), "waiting for the Debian root file system to be mounted")
+	poll.Eventually(t, func() error {
+		if _, err := os.Stat(n.Path("/")); err != nil {
+			return gomega.StopTrying("the init process exited")
+		}
+		_, err := os.Stat(n.Path("/opt/conf/debian.sh"))
+		return err
+	}).WithTimeout(operationTimeout).Should(gomega.Succeed(), "waiting for the Debian root file system to be mounted")
 	n.Run(t, "until systemctl --quiet is-active basic.target; do sleep 0.1; done")
 }
 

@@ -12,7 +12,7 @@ create_root() {
 	packages=$(dpkg-query -W -f '${Priority} ${Package}\n' | sed -n 's/^\(required\|important\) //p')
 	packages=$(apt-cache depends --recurse --installed --no-{recommends,suggests,conflicts,breaks,replaces,enhances} $packages curl openssl python3 |
 		grep '^[a-z0-9]' | sort -u)
-	packages=$(dpkg-query -W -f '${db:Status-Status} ${binary:Package}\n' $packages 2>/dev/null | sed -n 's/^installed //p' || true)
+	packages=$(dpkg-query -W -f '${db:Status-Status} ${binary:Package}\n' $packages 2>/dev/null | sed -n 's/^\(installed\|triggers-[a-z]*\) //p' || true)
 	dpkg-query -L $packages | grep -v '^/usr/share/\(doc\|info\|locale\|man\)/' | sort -u |
 		{ tar -C / -c --no-recursion --ignore-failed-read -T - 2>/dev/null || true; } | tar -x
 	# Create the files that package installation normally generates.

@@ -12,3 +12,8 @@ etcd:
     extraArgs:
       - {name: unsafe-no-fsync, value: "true"}
       - {name: election-timeout, value: "5000"}
+# With long leases, these components keep running while the API server restarts, which saves CPU time.
+controllerManager:
+  extraArgs: [{name: leader-elect-lease-duration, value: 4m}, {name: leader-elect-renew-deadline, value: 3m}]
+scheduler:
+  extraArgs: [{name: leader-elect-lease-duration, value: 4m}, {name: leader-elect-renew-deadline, value: 3m}]
