@@ -8,7 +8,7 @@ import (
 	discoveryv1 "k8s.io/api/discovery/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/baokms/baokms/api/v1alpha1"
+	"github.com/baokms/baokms/api/retirement"
 	"github.com/baokms/baokms/internal/bundle"
 	"github.com/baokms/baokms/internal/evidence"
 )
@@ -91,8 +91,8 @@ func TestCountUnreadable(t *testing.T) {
 	s := newTestSpec(t)
 	scan := evidence.Evidence{
 		KeyUsage: []evidence.KeyUsage{
-			{ScanNeed: v1alpha1.ScanNeed{ProviderName: "new", Resource: "secrets", Live: 1}},
-			{ScanNeed: v1alpha1.ScanNeed{ProviderName: "old", Resource: "secrets", Live: 2}},
+			{ScanNeed: retirement.ScanNeed{ProviderName: "new", Resource: "secrets", Live: 1}},
+			{ScanNeed: retirement.ScanNeed{ProviderName: "old", Resource: "secrets", Live: 2}},
 		},
 		OtherUsage: []evidence.OtherUsage{
 			{Encryption: "aescbc", Resource: "secrets", Live: 4},
