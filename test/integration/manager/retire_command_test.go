@@ -50,52 +50,47 @@ func (r *retireRun) requireExit(t *testing.T, code int, message string) {
 	}
 }
 
-// startWorkloadCluster starts a node with a state file and a node in memory mode. Both report to
-// the shared API server.
-func (f *fleet) startWorkloadCluster(t *testing.T) *kmstest.Cluster {
+// startWorkloadNode adds a node to c that reports to the shared API server.
+func (f *fleet) startWorkloadNode(t *testing.T, c *kmstest.Cluster, extraFields map[string]any) *kmstest.Node {
 	t.Helper()
-	c := kmstest.NewCluster(t)
 	fields := map[string]any{"transit.keyIdScope.providerName": f.provider,
 		"status.probeInterval": "300ms", "rotation.requireStableObservationCount": 1, "rotation.activationDelay": "1ms"}
-	c.StartNode(maps.Clone(fields), "--etcd-compaction-interval=0")
-	fields["state"] = map[string]any{"mode": "memory", "retiredBefore": 1}
-	c.StartNode(fields, "--etcd-compaction-interval=0")
-	for i, name := range f.nodeNames(2) {
-		f.writeReport(name, v1alpha1.KMSNodeReportStatus{}) // adds the fleet's labels
-		runReporter(t, name, &reportSocket{path: c.Nodes[i].Provider.Files.ReportSocket}, env.api.RESTConfig())
-	}
-	return c
+	maps.Copy(fields, extraFields)
+	n := c.StartNode(fields, "--etcd-compaction-interval=0")
+	name := f.nodeName(len(c.Nodes))
+	f.writeReport(name, v1alpha1.KMSNodeReportStatus{}) // adds the fleet's labels
+	runReporter(t, name, &reportSocket{path: n.Provider.Files.ReportSocket}, env.api.RESTConfig())
+	return n
 }
 
 func TestRetireFromManagementCluster(t *testing.T) {
 	t.Parallel()
-	f := newFleet(t)
-	c := f.startWorkloadCluster(t)
-	onDisk, inMemory := c.Nodes[0], c.Nodes[1]
+	f, c := newFleet(t), kmstest.NewCluster(t)
+	onDisk := f.startWorkloadNode(t, c, nil)
 	onDisk.MustCreateSecret("old")
 	oldSeed := kmstest.EncryptSeed(t, onDisk.Provider)
-	c.RotateKey(2, c.Nodes...)
+	c.RotateKey(2, onDisk)
 	onDisk.MustCreateSecret("new")
 	plan := f.createPlan("plan", 2, nil)
 	kmstest.Must(t, env.client.Patch(t.Context(), plan, client.RawPatch("application/merge-patch+json",
 		[]byte(`{"metadata":{"annotations":{"owner":"no","argocd.argoproj.io/tracking-id":"app"}}}`))))
 	f.startManager(env.api.RESTConfig(), nil)
 	kubectl := testenv.Kubectl(t, env.api, framework.User{})
-	retire := func(etcd *framework.Etcd, flags ...string) *retireRun {
-		return startRetire(t, append([]string{plan.Name, "--kubeconfig", kubectl.Kubeconfig(), "--etcd", etcd.Endpoint()}, flags...)...)
+	retire := func(flags ...string) *retireRun {
+		return startRetire(t, append([]string{plan.Name, "--kubeconfig", kubectl.Kubeconfig(), "--etcd", c.Etcd.Endpoint()}, flags...)...)
 	}
 
-	retire(c.Etcd, "--before", "2", "--timeout", "1s").requireExit(t, 4, "--timeout")
+	retire("--before", "2", "--timeout", "1s").requireExit(t, 4, "--timeout")
 	c.SetMinVersion("encryption", 2)
-	retire(c.Etcd, "--before", "2").requireExit(t, 4, assess.ReasonOldVersionsInUse)
-	retire(c.Etcd, "--before", "3").requireExit(t, 4, "version 2")
+	inMemory := f.startWorkloadNode(t, c, map[string]any{"state": map[string]any{"mode": "memory", "retiredBefore": 1}})
+	retire("--before", "2").requireExit(t, 4, assess.ReasonOldVersionsInUse)
+	retire("--before", "3").requireExit(t, 4, "version 2")
 
 	kmstest.StartRewrite(t, testenv.Kubectl(t, onDisk.APIServer, framework.User{}), "secrets", "configmaps").AssertExit(t, 0)
-	run := retire(c.Etcd, "--before", "2")
+	run := retire("--before", "2")
 	poll.Until(t, "retire to wait for compaction", func() bool { return strings.Contains(run.stderr.String(), "compaction") })
 	kmstest.Must(t, c.Etcd.Compact(t.Context()))
 	run.requireExit(t, 0, f.nodeName(2))
-	t.Logf("%s%s", &run.stderr, &run.stdout)
 	var generated v1alpha1.KMSRotationPlan
 	kmstest.Must(t, yaml.UnmarshalStrict(run.stdout.Bytes(), &generated))
 	if want := map[string]string{"owner": "no"}; !maps.Equal(generated.Annotations, want) {
