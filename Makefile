@@ -221,8 +221,10 @@ docker-build: ## Build the development images IMG and PROVIDER_IMG
 
 # The registry prefix of release images. The default suits images that are imported on each node.
 REGISTRY ?= localhost
-# The RSA or EC private key file that signs the release checksums. Optional.
+# The RSA or EC private key file that signs the release checksums, the images and the chart.
 SIGNING_KEY ?=
+# The platforms of a release. Each one takes several minutes to compile.
+PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
 
 .PHONY: release
 release: export GOTOOLCHAIN := go$(GO_VERSION)
@@ -231,9 +233,15 @@ release: ## Write the release artifacts to dist/ (tag the commit, or set VERSION
 	@cd hack/release && go run . -version $(VERSION)
 	@rm -rf dist $(BIN)/release
 	@$(MAKE) build
-	@for arch in amd64 arm64; do GOOS=linux GOARCH=$$arch $(MAKE) build BIN=$(BIN)/release/$$arch; done
+	@for platform in $(subst /,-,$(PLATFORMS)); do \
+		GOOS=$${platform%-*} GOARCH=$${platform#*-} $(MAKE) build BIN=$(BIN)/release/$$platform; \
+	done
 	@cd hack/release && go run . -version $(VERSION) -date $(DATE) -registry $(REGISTRY) \
 		-key '$(abspath $(SIGNING_KEY))' -bin-dir '$(CURDIR)/$(BIN)/release' -output-dir '$(CURDIR)/dist'
+
+.PHONY: publish
+publish: ## Push the images and the chart from dist/, and sign them with SIGNING_KEY
+	hack/release/publish.sh dist '$(SIGNING_KEY)'
 
 ##@ Deployment
 

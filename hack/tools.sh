@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # Extracts test tools from Debian packages into bin/tools: Prometheus and promtool for the alert
-# tests, unless both are in PATH, the container runtime and SSH for test/e2e/node, and the databases
-# for test/e2e/kine. Ansible comes from PyPI. The script installs no system packages, does not
-# require root, and prints nothing if the tools are present.
+# tests, unless both are in PATH, the container runtime and SSH for test/e2e/node, the databases for
+# test/e2e/kine, and a registry and skopeo for hack/release. Ansible comes from PyPI. The script
+# installs no system packages, does not require root, and prints nothing if the tools are present.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 dir=bin/tools
@@ -71,6 +71,10 @@ fi
 if [ ! -d "$dir/node" ]; then
 	extract_packages "$work/node" containerd runc containernetworking-plugins nftables libnftables1 libnftnl11 busybox-static
 	mv "$work/node" "$dir/node"
+fi
+if [ ! -d "$dir/registry" ]; then
+	update_package_lists || true
+	extract_with_libraries registry docker-registry skopeo
 fi
 if [ ! -d "$dir/ssh" ]; then
 	extract_packages "$work/ssh" openssh-{client,server,sftp-server} sudo libbsd0 libedit2 libnsl2 libwrap0

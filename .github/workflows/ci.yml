@@ -48,8 +48,8 @@ jobs:
           go-version-file: .go-version
           cache: false
       # The runner has conda, but the container below does not.
-      - name: Install Vault and SeaweedFS
-        run: PATH="$PATH:$CONDA/bin" go run ./hack/servers/build vault seaweedfs
+      - name: Install the test programs from conda-forge
+        run: PATH="$PATH:$CONDA/bin" go run ./hack/servers/build vault seaweedfs cosign helm
       # The node and packaging tests require root and Debian's packages.
       - name: Run make test-e2e on Debian
         run: |

@@ -13,21 +13,41 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/types"
 )
 
+// writeImages writes each binary's image and lists them in images.txt, one REPOSITORY@DIGEST per
+// line. It returns the digests by binary name.
+func (r release) writeImages(platforms []platform) (map[string]string, error) {
+	digests := map[string]string{}
+	var list []byte
+	for _, binary := range binaries {
+		digest, err := r.writeImage(binary.name, binary.user, platforms)
+		if err != nil {
+			return nil, fmt.Errorf("writing the image of %s: %w", binary.name, err)
+		}
+		digests[binary.name] = digest
+		list = fmt.Appendf(list, "%s/%s@%s\n", r.registry, binary.name, digest)
+	}
+	return digests, writeFile(filepath.Join(r.outputDir, "images.txt"), list, 0o644)
+}
+
 // writeImage writes a multi-architecture image as an OCI archive and returns its digest. The only
 // layer is the binary's release archive. The image has no shell and no CA bundle, because both
 // binaries trust only explicitly configured CAs.
-func (r release) writeImage(name, user string, architectures []string) (string, error) {
+func (r release) writeImage(name, user string, platforms []platform) (string, error) {
 	index := mutate.IndexMediaType(empty.Index, types.OCIImageIndex)
-	for _, arch := range architectures {
-		layer, err := tarball.LayerFromFile(r.artifactPath(name, arch, "tar.gz"), tarball.WithMediaType(types.OCILayer))
+	for _, p := range platforms {
+		layer, err := tarball.LayerFromFile(r.artifactPath(name, p, "tar.gz"), tarball.WithMediaType(types.OCILayer))
 		if err != nil {
 			return "", err
 		}
 		image, err := mutate.ConfigFile(empty.Image, &v1.ConfigFile{
-			OS: "linux", Architecture: arch, Created: v1.Time{Time: r.date},
+			OS: p.os, Architecture: p.arch, Created: v1.Time{Time: r.date},
 			Config: v1.Config{
 				User: user, Entrypoint: []string{"/usr/local/bin/" + name},
-				Labels: map[string]string{"org.opencontainers.image.version": r.version},
+				Labels: map[string]string{
+					"org.opencontainers.image.licenses": "Apache-2.0",
+					"org.opencontainers.image.source":   "https://github.com/baokms/baokms",
+					"org.opencontainers.image.version":  r.version,
+				},
 			},
 		})
 		if err != nil {
@@ -38,7 +58,7 @@ func (r release) writeImage(name, user string, architectures []string) (string, 
 			return "", err
 		}
 		index = mutate.AppendManifests(index, mutate.IndexAddendum{
-			Add: image, Descriptor: v1.Descriptor{Platform: &v1.Platform{OS: "linux", Architecture: arch}},
+			Add: image, Descriptor: v1.Descriptor{Platform: &v1.Platform{OS: p.os, Architecture: p.arch}},
 		})
 	}
 	digest, err := index.Digest()

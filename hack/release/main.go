@@ -5,6 +5,7 @@
 package main
 
 import (
+	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -18,7 +19,7 @@ import (
 type release struct {
 	version string    // v1.2.3
 	date    time.Time // the commit date, used as the modification time of all files
-	// binDir contains one subdirectory of Linux binaries per architecture.
+	// binDir contains one subdirectory of binaries per platform.
 	binDir string
 	// registry is the image name prefix, such as registry.example.net/kms.
 	registry string
@@ -41,7 +42,7 @@ func main() {
 	var r release
 	flag.StringVar(&r.version, "version", "", "release `version`, such as v1.2.3")
 	date := flag.String("date", "", "commit `date` in RFC 3339 format")
-	flag.StringVar(&r.binDir, "bin-dir", "", "`directory` with one subdirectory per architecture; if empty, only validate the version")
+	flag.StringVar(&r.binDir, "bin-dir", "", "`directory` with one subdirectory per platform; if empty, only validate the version")
 	flag.StringVar(&r.registry, "registry", "localhost", "image name `prefix`, such as registry.example.net/kms")
 	flag.StringVar(&r.signingKey, "key", "", "RSA or EC private key `file` that signs the checksums")
 	flag.StringVar(&r.outputDir, "output-dir", "", "`directory` to create")
@@ -69,24 +70,27 @@ func (r release) writeArtifacts() error {
 	if err := os.Mkdir(r.outputDir, 0o755); err != nil {
 		return err
 	}
-	entries, err := os.ReadDir(r.binDir)
+	platforms, err := findPlatforms(r.binDir)
 	if err != nil {
 		return err
 	}
-	var architectures []string
-	for _, e := range entries {
-		architectures = append(architectures, e.Name())
-	}
-	digests := map[string]string{}
-	for _, binary := range binaries {
-		for _, arch := range architectures {
-			if err := r.writeBinaryArtifacts(binary.name, arch); err != nil {
-				return fmt.Errorf("%s for %s: %w", binary.name, arch, err)
+	var linuxPlatforms []platform
+	for _, p := range platforms {
+		for _, binary := range binaries {
+			if err := r.writeBinaryArtifacts(binary.name, p); err != nil {
+				return fmt.Errorf("%s for %s: %w", binary.name, p, err)
 			}
 		}
-		if digests[binary.name], err = r.writeImage(binary.name, binary.user, architectures); err != nil {
-			return fmt.Errorf("writing the image of %s: %w", binary.name, err)
+		if p.os == "linux" {
+			linuxPlatforms = append(linuxPlatforms, p)
 		}
+	}
+	if len(linuxPlatforms) == 0 {
+		return errors.New("the images require Linux binaries; add linux/amd64 or linux/arm64 to PLATFORMS")
+	}
+	digests, err := r.writeImages(linuxPlatforms)
+	if err != nil {
+		return err
 	}
 	if err := r.writeManifests(digests["bao-kms-manager"]); err != nil {
 		return err
@@ -106,36 +110,36 @@ func (r release) writeConfigSchema() error {
 	return writeFile(filepath.Join(r.outputDir, "config.schema.json"), schema, 0o644)
 }
 
-// writeBinaryArtifacts writes the archive, SBOM and packages of one binary for one architecture.
-func (r release) writeBinaryArtifacts(name, arch string) error {
+// writeBinaryArtifacts writes the archive, SBOM and packages of one binary for one platform.
+func (r release) writeBinaryArtifacts(name string, p platform) error {
 	tree, err := os.MkdirTemp("", name)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = os.RemoveAll(tree) }()
-	if err := r.writeInstallTree(tree, name, arch); err != nil {
+	if err := r.writeInstallTree(tree, name, p); err != nil {
 		return err
 	}
 	content, err := r.tarDirectory("usr/local", tree)
 	if err != nil {
 		return err
 	}
-	if err := writeFile(r.artifactPath(name, arch, "tar.gz"), gzipBytes(content), 0o644); err != nil {
+	if err := writeFile(r.artifactPath(name, p, "tar.gz"), gzipBytes(content), 0o644); err != nil {
 		return err
 	}
-	sbom, err := r.generateSBOM(name, arch)
+	sbom, err := r.generateSBOM(name, p)
 	if err != nil {
 		return err
 	}
-	if err := writeFile(r.artifactPath(name, arch, "cdx.json"), sbom, 0o644); err != nil {
+	if err := writeFile(r.artifactPath(name, p, "cdx.json"), sbom, 0o644); err != nil {
 		return err
 	}
-	if name == "bao-kms-provider" {
-		return r.writePackages(tree, arch)
+	if name == "bao-kms-provider" && p.os == "linux" {
+		return r.writePackages(tree, p.arch)
 	}
 	return nil
 }
 
-func (r release) artifactPath(name, arch, extension string) string {
-	return filepath.Join(r.outputDir, fmt.Sprintf("%s-%s-linux-%s.%s", name, r.version, arch, extension))
+func (r release) artifactPath(name string, p platform, extension string) string {
+	return filepath.Join(r.outputDir, fmt.Sprintf("%s-%s-%s.%s", name, r.version, p, extension))
 }

@@ -16,6 +16,8 @@ import (
 	"github.com/baokms/baokms/internal/testutil/prereq"
 )
 
+var hostPlatform = platform{os: runtime.GOOS, arch: runtime.GOARCH, binDir: filepath.Join(repoRoot, "bin")}
+
 // buildRelease writes a release of the binaries from `make build`, for the host architecture only.
 func buildRelease(t *testing.T, version, key string) release {
 	t.Helper()
@@ -23,7 +25,7 @@ func buildRelease(t *testing.T, version, key string) release {
 		version: version, date: time.Date(2027, 1, 2, 3, 4, 5, 0, time.UTC),
 		binDir: t.TempDir(), registry: "localhost", signingKey: key, outputDir: filepath.Join(t.TempDir(), "dist"),
 	}
-	bin, err := filepath.Abs(filepath.Join(repoRoot, "bin"))
+	bin, err := filepath.Abs(hostPlatform.binDir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -50,7 +52,7 @@ func TestRelease(t *testing.T) {
 	})
 	t.Run("archives contain man pages", func(t *testing.T) {
 		for name, subcommand := range map[string]string{"bao-kms-provider": "serve", "bao-kms-manager": "run"} {
-			listing, err := exec.Command("tar", "-tzf", r.artifactPath(name, runtime.GOARCH, "tar.gz")).CombinedOutput()
+			listing, err := exec.Command("tar", "-tzf", r.artifactPath(name, hostPlatform, "tar.gz")).CombinedOutput()
 			if err != nil {
 				t.Fatalf("listing the archive of %s: %v\n%s", name, err, listing)
 			}
@@ -83,7 +85,7 @@ func TestDebianPackageLifecycleAsRoot(t *testing.T) {
 	first := buildRelease(t, "v1.0.0", "")
 	next := first
 	next.version, next.outputDir = "v1.1.0-rc.1", t.TempDir()
-	if err := next.writeBinaryArtifacts("bao-kms-provider", runtime.GOARCH); err != nil {
+	if err := next.writeBinaryArtifacts("bao-kms-provider", hostPlatform); err != nil {
 		t.Fatal(err)
 	}
 	script, err := filepath.Abs("testdata/debian.sh")

@@ -11,8 +11,8 @@ import (
 )
 
 // generateSBOM returns a CycloneDX SBOM based on the binary's embedded build information.
-func (r release) generateSBOM(name, arch string) ([]byte, error) {
-	generator, err := bin.NewGenerator(filepath.Join(r.binDir, arch, name),
+func (r release) generateSBOM(name string, p platform) ([]byte, error) {
+	generator, err := bin.NewGenerator(filepath.Join(p.binDir, name),
 		bin.WithIncludeStdlib(true), bin.WithVersionOverride(r.version), bin.WithLogger(zerolog.Nop()))
 	if err != nil {
 		return nil, err

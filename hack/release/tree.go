@@ -24,7 +24,7 @@ func writeFile(name string, content []byte, mode fs.FileMode) error {
 }
 
 // runHostBinary runs a binary from `make build` and returns its standard output. The release
-// binaries may be built for another architecture, but generate the same files.
+// binaries may be built for another platform, but generate the same files.
 func runHostBinary(name string, args ...string) ([]byte, error) {
 	cmd := exec.Command(filepath.Join(repoRoot, "bin", name), args...)
 	cmd.Stderr = os.Stderr
@@ -62,8 +62,8 @@ func writeManPages(dir, binaryName string) error {
 
 // writeInstallTree writes a binary, its man pages, shell completions and licenses to dir, in the
 // layout of /usr or /usr/local.
-func (r release) writeInstallTree(dir, binaryName, arch string) error {
-	source := filepath.Join(r.binDir, arch, binaryName)
+func (r release) writeInstallTree(dir, binaryName string, p platform) error {
+	source := filepath.Join(p.binDir, binaryName)
 	binary, err := os.ReadFile(source)
 	if err != nil {
 		return err
