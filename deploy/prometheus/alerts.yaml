@@ -57,7 +57,7 @@ groups:
             kube-apiserver or the provider. Run `runuser -u openbao-kms -- bao-kms-provider doctor` on the node to
             diagnose the failure. If all nodes are affected, check OpenBao, its network and the policy. Otherwise, check
             the affected node.
-          runbook_url: https://github.com/baokms/baokms/blob/main/docs/troubleshoot.md#reason-codes
+          runbook_url: https://github.com/baokms/baokms/blob/main/docs/runbooks/OpenBaoKMSNotReady.md
 
       # Match targets that exported provider metrics in the last 3 days, which covers a weekend and
       # avoids depending on a job name. A restart takes seconds, so 2m excludes restarts.
@@ -75,7 +75,7 @@ groups:
             the provider log for the cause and remedy (`journalctl -u bao-kms-provider`, or `crictl logs` for a static
             pod). If `curl -s http://127.0.0.1:8082/ready` on the node reports ready, check the network path from
             Prometheus.
-          runbook_url: https://github.com/baokms/baokms/blob/main/docs/troubleshoot.md#startup-failures
+          runbook_url: https://github.com/baokms/baokms/blob/main/docs/runbooks/OpenBaoKMSDown.md
 
       # A lagging standby leaves the quarantine at the next probe, well within 5 minutes.
       - alert: OpenBaoKMSEndpointQuarantined
@@ -89,7 +89,7 @@ groups:
           description: >-
             A server in openbao.address does not have this cluster's Transit key, so the provider does not encrypt with it.
             Run `bao-kms-provider doctor` on the node to identify the server, then repair or remove it.
-          runbook_url: https://github.com/baokms/baokms/blob/main/docs/troubleshoot.md#quarantined-endpoints
+          runbook_url: https://github.com/baokms/baokms/blob/main/docs/runbooks/OpenBaoKMSEndpointQuarantined.md
 
       # With server.bindSocket set to atStart, the provider waits for an unavailable OpenBao and
       # exits only on permanent errors. A process that exits before it is scraped triggers
@@ -109,7 +109,7 @@ groups:
             delay of a pending rotation. Check the `error` field of the last `serve.shutdown` log entry for the cause
             and remedy (`journalctl -u bao-kms-provider`, or `crictl logs` for a static pod). Exit code 3 indicates an
             invalid configuration, and 5 a missing startup dependency. Do not delete the state files.
-          runbook_url: https://github.com/baokms/baokms/blob/main/docs/troubleshoot.md#startup-failures
+          runbook_url: https://github.com/baokms/baokms/blob/main/docs/runbooks/OpenBaoKMSRestartLoop.md
 
       # A successful probe every 30s keeps the age below 35s, so 90s means three missed probes.
       # Encrypt stops at 120s (statusMaxStaleness). The value is a duration, so `for` is
@@ -127,7 +127,7 @@ groups:
             (status.statusMaxStaleness), the provider reports `status_stale` and rejects Encrypt requests. Check the
             `error_class` of the last `status.probe` and `openbao.request` log entries. If there are no such entries,
             the probes are hanging; check OpenBao's load and the network path to it.
-          runbook_url: https://github.com/baokms/baokms/blob/main/docs/troubleshoot.md#error-classes
+          runbook_url: https://github.com/baokms/baokms/blob/main/docs/runbooks/OpenBaoKMSStatusCacheStale.md
 
       # Every probe retries the save, so 2m means four failed attempts.
       - alert: OpenBaoKMSPersistenceDegraded
@@ -144,7 +144,7 @@ groups:
             OpenBaoKMSNotReady also fires. Find the failed step and file in the `status.probe` log entry with
             `probe_kind` `state`, then check the state directory's free space, permissions and file system health. Do
             not delete or edit the state files.
-          runbook_url: https://github.com/baokms/baokms/blob/main/docs/troubleshoot.md#reason-codes
+          runbook_url: https://github.com/baokms/baokms/blob/main/docs/runbooks/OpenBaoKMSPersistenceDegraded.md
 
       # A failed listener is retried every second. A deleted socket is re-created and counts as one
       # failure. The other listeners do not affect encryption: OpenBaoKMSDown covers the metrics
@@ -161,7 +161,7 @@ groups:
             fails writes of encrypted resources after 3 minutes and cannot read them after a restart. Check the last
             `listener.failed` log entry for the problem with the socket's directory. The provider re-creates the socket
             within a second of the fix.
-          runbook_url: https://github.com/baokms/baokms/blob/main/docs/troubleshoot.md#check-the-provider
+          runbook_url: https://github.com/baokms/baokms/blob/main/docs/runbooks/OpenBaoKMSSocketFailing.md
 
       - alert: OpenBaoKMSPanic
         expr: increase(openbao_kms_panic_recoveries_total[15m]) > 0
@@ -175,7 +175,7 @@ groups:
             A request panicked and returned an internal error. The provider is still running. Find the error-level
             `kms.request` log entry and file a bug with its `panic_at` field and the provider version. If every request
             panics after an upgrade, roll back to the previous version.
-          runbook_url: https://github.com/baokms/baokms/blob/main/docs/troubleshoot.md#error-classes
+          runbook_url: https://github.com/baokms/baokms/blob/main/docs/runbooks/OpenBaoKMSPanic.md
 
   - name: openbao-kms-apiserver
     rules:
@@ -193,7 +193,7 @@ groups:
             The node's API server is stopped, cannot reach the socket, or is running without this provider. Without the
             provider, it cannot read encrypted objects and might store new Secrets in plaintext. Verify that
             kube-apiserver has the --encryption-provider-config flag and that the file lists the provider.
-          runbook_url: https://github.com/baokms/baokms/blob/main/docs/troubleshoot.md#unused-provider
+          runbook_url: https://github.com/baokms/baokms/blob/main/docs/runbooks/OpenBaoKMSProviderUnused.md
 
       # The three operands select:
       #   1. Recent plaintext writes. The first write creates the series, which increase() misses.
@@ -230,7 +230,7 @@ groups:
             The API server's EncryptionConfiguration lists identity first. List the kms provider first, then rewrite the
             objects. This alert resolves five minutes after the last plaintext write, even if the configuration is still
             incorrect and the plaintext is still in etcd.
-          runbook_url: https://github.com/baokms/baokms/blob/main/docs/troubleshoot.md#plaintext-writes
+          runbook_url: https://github.com/baokms/baokms/blob/main/docs/runbooks/OpenBaoKMSPlaintextWrites.md
 
   - name: openbao-kms-key
     rules:
@@ -252,7 +252,7 @@ groups:
             can still decrypt data written by the others, but old versions must not be retired. Run `runuser -u
             openbao-kms -- bao-kms-provider verify-rotation` on the node with the lowest version to see why promotion is
             blocked. If the nodes belong to different clusters, add a `cluster` label to the targets.
-          runbook_url: https://github.com/baokms/baokms/blob/main/docs/operate.md#rotation
+          runbook_url: https://github.com/baokms/baokms/blob/main/docs/runbooks/OpenBaoKMSKeyIDHashDiffers.md
 
       # One version never has two hashes, even during a rotation, so the delay can be short. 2m
       # avoids firing on a single scrape during a configuration rollout.
@@ -276,7 +276,7 @@ groups:
             cluster's state. They cannot decrypt each other's data. Stop any configuration rollout, compare the
             fingerprints printed by `bao-kms-provider config` on each node, and restore the previous configuration. If
             the nodes belong to different clusters, add a `cluster` label to the targets.
-          runbook_url: https://github.com/baokms/baokms/blob/main/docs/troubleshoot.md#key-mismatch-between-nodes
+          runbook_url: https://github.com/baokms/baokms/blob/main/docs/runbooks/OpenBaoKMSKeyIdentityDiffers.md
 
       # A version is normally pending for up to 4m, or 7m with one restart.
       - alert: OpenBaoKMSRotationStuckPending
@@ -293,7 +293,7 @@ groups:
             old one. Run `runuser -u openbao-kms -- bao-kms-provider verify-rotation` on the node to see why promotion is
             blocked. If it is not blocked, check for OpenBaoKMSPersistenceDegraded and for restarts, which reset the
             activation delay.
-          runbook_url: https://github.com/baokms/baokms/blob/main/docs/operate.md#rotation
+          runbook_url: https://github.com/baokms/baokms/blob/main/docs/runbooks/OpenBaoKMSRotationStuckPending.md
 
       # The provider never rotates the key, and auto_rotate_period is off by default. 100 days
       # allows a 90-day schedule to be ten days late; adjust it to your schedule. The rule uses the
@@ -310,7 +310,7 @@ groups:
           description: >-
             The key still works, but its rotation is overdue. Check the job or process that is responsible for rotation,
             then rotate the key in OpenBao. All nodes promote the new version within minutes.
-          runbook_url: https://github.com/baokms/baokms/blob/main/docs/troubleshoot.md#overdue-key-rotation
+          runbook_url: https://github.com/baokms/baokms/blob/main/docs/runbooks/OpenBaoKMSKeyRotationOverdue.md
 
       # The counters are initialized to zero, so the first error is detected. One error is critical
       # because listing Secrets fails if any of them cannot be decrypted.
@@ -329,7 +329,7 @@ groups:
             log entry, and check whether etcd was restored, `min_decryption_version` was raised or the
             EncryptionConfiguration changed. If not, assume tampering: preserve an etcd snapshot and contact your
             security team.
-          runbook_url: https://github.com/baokms/baokms/blob/main/docs/troubleshoot.md#error-classes
+          runbook_url: https://github.com/baokms/baokms/blob/main/docs/runbooks/OpenBaoKMSAADErrors.md
 
       # The provider refreshes key metadata before it reports an unknown key ID, so a node that lags
       # during a rotation does not trigger this alert. key_metadata_refresh_failed is excluded
@@ -349,7 +349,7 @@ groups:
             read those objects, and listing their resource may fail. Do not delete anything. Compare the nodes'
             fingerprints (`bao-kms-provider config`) and the `name` and order of the providers in their
             EncryptionConfiguration. Check whether a version was retired or an etcd backup was restored.
-          runbook_url: https://github.com/baokms/baokms/blob/main/docs/troubleshoot.md#error-classes
+          runbook_url: https://github.com/baokms/baokms/blob/main/docs/runbooks/OpenBaoKMSUnknownKeyIDs.md
 
   - name: openbao-kms-login
     rules:
@@ -373,7 +373,7 @@ groups:
             failed local validation (check the claim or file), OpenBao rejected it (check the role and mount), or
             OpenBao is unreachable. The provider reloads the JWT or certificate from disk at the next login, without a
             restart.
-          runbook_url: https://github.com/baokms/baokms/blob/main/docs/troubleshoot.md#error-classes
+          runbook_url: https://github.com/baokms/baokms/blob/main/docs/runbooks/OpenBaoKMSLoginFailing.md
 
       # Recovery logins back off exponentially from 5s. A policy that denies one path causes eight
       # in the first 15m, whereas a revoked token causes one.
@@ -388,7 +388,7 @@ groups:
             OpenBao keeps rejecting the provider's tokens, which forces new logins. Usually the policy is missing a
             path. Compare it with the output of `bao-kms-provider policy openbao`. Also check the role's
             `token_num_uses`, and search OpenBao's audit log for token revocations.
-          runbook_url: https://github.com/baokms/baokms/blob/main/docs/troubleshoot.md#authentication-failures
+          runbook_url: https://github.com/baokms/baokms/blob/main/docs/runbooks/OpenBaoKMSTokenRejected.md
 
       # Renewal or login starts with the first probe or request after the TTL drops below 5m
       # (loginBeforeTokenExpiry). At 4m the first attempts have failed, and the alert fires with 3m
@@ -408,7 +408,7 @@ groups:
             Renewal and login have been failing for at least two minutes. When the token expires, the node can no longer
             encrypt or read uncached data. Check the last `auth.renewal` and `auth.login` log entries for the cause. If
             the JWT or certificate is invalid, replace it on disk. No restart is required.
-          runbook_url: https://github.com/baokms/baokms/blob/main/docs/troubleshoot.md#authentication-failures
+          runbook_url: https://github.com/baokms/baokms/blob/main/docs/runbooks/OpenBaoKMSTokenTTLLow.md
 
       # The provider logs warnings below minRemainingTtl (24h) and uses the certificate until it
       # expires. Alerting a day earlier leaves a working day to replace it.
@@ -426,7 +426,7 @@ groups:
             token. Find out why renewal failed, and install a new certificate and key at auth.cert.certificateFile and
             keyFile. The provider reloads them at the next login or token renewal, without a restart. Until then, the
             metric reports the old certificate.
-          runbook_url: https://github.com/baokms/baokms/blob/main/docs/troubleshoot.md#authentication-failures
+          runbook_url: https://github.com/baokms/baokms/blob/main/docs/runbooks/OpenBaoKMSCertificateTTLLow.md
 
       # The current token outlives the certificate by at most its TTL, one hour with the documented
       # role. With six hours left, replacement cannot wait for the next working day.
@@ -442,7 +442,7 @@ groups:
             After the certificate and then the current token (`openbao_kms_token_ttl_seconds`) expire, the node cannot
             encrypt or decrypt, and a restart would fail. Install a new certificate and key at auth.cert.certificateFile
             and keyFile. Do not restart the provider; it reloads them automatically.
-          runbook_url: https://github.com/baokms/baokms/blob/main/docs/troubleshoot.md#authentication-failures
+          runbook_url: https://github.com/baokms/baokms/blob/main/docs/runbooks/OpenBaoKMSCertificateExpiring.md
 
   - name: openbao-kms-requests
     rules:
@@ -466,7 +466,7 @@ groups:
             If OpenBaoKMSOpenBaoSlow is also firing, check OpenBao and the network. If only this node is slow, or if
             Status (which never calls OpenBao) is slow, check the node's CPU and memory usage and
             `openbao_kms_grpc_concurrency_rejections_total`.
-          runbook_url: https://github.com/baokms/baokms/blob/main/docs/operate.md#benchmarking
+          runbook_url: https://github.com/baokms/baokms/blob/main/docs/runbooks/OpenBaoKMSRequestsSlow.md
 
       # Probes call OpenBao every 30s, so this alert works even when the API server is idle.
       - alert: OpenBaoKMSOpenBaoSlow
@@ -483,7 +483,7 @@ groups:
             If all nodes are affected, check OpenBao's load, storage and leader. If one node is affected, check its
             network path. Slow logins alone point to the auth method; slow encrypt and decrypt operations alone point to
             Transit.
-          runbook_url: https://github.com/baokms/baokms/blob/main/docs/troubleshoot.md#error-classes
+          runbook_url: https://github.com/baokms/baokms/blob/main/docs/runbooks/OpenBaoKMSOpenBaoSlow.md
 
       # Excludes Canceled (caused by the client), FailedPrecondition (see OpenBaoKMSNotReady), and
       # InvalidArgument and NotFound (see OpenBaoKMSAADErrors and OpenBaoKMSUnknownKeyIDs). A key
@@ -506,7 +506,7 @@ groups:
             causes are a rate limit, the concurrency limit, an overloaded OpenBao or an incomplete policy. Look up the
             `error_class` of recent `kms.request` log entries in the runbook. Do not restart kube-apiserver, because it
             may be unable to decrypt the data that it now serves from its cache.
-          runbook_url: https://github.com/baokms/baokms/blob/main/docs/troubleshoot.md#error-classes
+          runbook_url: https://github.com/baokms/baokms/blob/main/docs/runbooks/OpenBaoKMSRequestsFailing.md
 
   - name: openbao-kms-monitoring
     rules:
@@ -521,4 +521,4 @@ groups:
             Prometheus has loaded the bao-kms-provider rules but is not scraping any provider, so the other alerts
             cannot fire. Check the scrape configuration (see the header of alerts.yaml), `server.metricsAddress` on the
             nodes, and the network between Prometheus and the nodes.
-          runbook_url: https://github.com/baokms/baokms/blob/main/docs/operate.md#metrics
+          runbook_url: https://github.com/baokms/baokms/blob/main/docs/runbooks/OpenBaoKMSAbsent.md

@@ -101,7 +101,7 @@ tests:
                 kube-apiserver or the provider. Run `runuser -u openbao-kms -- bao-kms-provider doctor` on the node to
                 diagnose the failure. If all nodes are affected, check OpenBao, its network and the policy. Otherwise,
                 check the affected node.
-              runbook_url: https://github.com/baokms/baokms/blob/main/docs/troubleshoot.md#reason-codes
+              runbook_url: https://github.com/baokms/baokms/blob/main/docs/runbooks/OpenBaoKMSNotReady.md
 
   - name: down
     interval: 30s
@@ -275,7 +275,7 @@ tests:
                 node can still decrypt data written by the others, but old versions must not be retired. Run `runuser -u
                 openbao-kms -- bao-kms-provider verify-rotation` on the node with the lowest version to see why promotion
                 is blocked. If the nodes belong to different clusters, add a `cluster` label to the targets.
-              runbook_url: https://github.com/baokms/baokms/blob/main/docs/operate.md#rotation
+              runbook_url: https://github.com/baokms/baokms/blob/main/docs/runbooks/OpenBaoKMSKeyIDHashDiffers.md
 
   - name: different keys with the same version
     interval: 30s
@@ -303,7 +303,7 @@ tests:
                 another cluster's state. They cannot decrypt each other's data. Stop any configuration rollout, compare
                 the fingerprints printed by `bao-kms-provider config` on each node, and restore the previous
                 configuration. If the nodes belong to different clusters, add a `cluster` label to the targets.
-              runbook_url: https://github.com/baokms/baokms/blob/main/docs/troubleshoot.md#key-mismatch-between-nodes
+              runbook_url: https://github.com/baokms/baokms/blob/main/docs/runbooks/OpenBaoKMSKeyIdentityDiffers.md
 
   - name: removed nodes are ignored and jobs separate clusters
     interval: 30s

@@ -29,7 +29,7 @@ groups:
             Dependent Kubernetes clusters keep running on cached keys, but an API server that restarts may be unable to
             read Secrets. Do not delete any volumes or pods. Run `kubectl -n {{ $labels.openbao_namespace }} describe
             openbaocluster {{ $labels.openbao }}`, inspect the pods, and recover the unavailable nodes.
-          runbook_url: https://github.com/baokms/baokms/blob/main/docs/openbao/recover-quorum.md
+          runbook_url: https://github.com/baokms/baokms/blob/main/docs/runbooks/OpenBaoNoLeader.md
 
       # Clusters with one or two voters never tolerate a failure and are excluded. 15m allows for a
       # node reboot or a rolling update.
@@ -47,7 +47,7 @@ groups:
             Voters are missing or unhealthy. Do not drain any nodes. Run `kubectl -n {{ $labels.openbao_namespace }}
             describe openbaocluster {{ $labels.openbao }}`; the RaftHealthy condition identifies the voter and the
             cause. If its node or volume is permanently lost, annotate its PVC as described in the runbook.
-          runbook_url: https://github.com/baokms/baokms/blob/main/docs/openbao/scale.md#replace-a-node
+          runbook_url: https://github.com/baokms/baokms/blob/main/docs/runbooks/OpenBaoQuorumAtRisk.md
 
       # Snapshots are taken every six hours by default. Raise the threshold for longer intervals.
       - alert: OpenBaoSnapshotStale
@@ -65,7 +65,7 @@ groups:
             A restore would lose all data written since the last snapshot, including new keys. Run `kubectl -n
             {{ $labels.openbao_namespace }} describe openbaocluster {{ $labels.openbao }}`; the SnapshotsReady condition
             explains the last failure.
-          runbook_url: https://github.com/baokms/baokms/blob/main/docs/openbao/backup.md#troubleshoot-backups
+          runbook_url: https://github.com/baokms/baokms/blob/main/docs/runbooks/OpenBaoSnapshotStale.md
 
       # Providers may use a new version after two minutes (rotation.activationDelay). The alert also
       # fires if snapshots are disabled.
@@ -84,7 +84,7 @@ groups:
             If OpenBao is lost, data encrypted with this version is unrecoverable. Do not rewrite Secrets. Run `kubectl -n
             {{ $labels.openbao_namespace }} describe openbaocluster {{ $labels.openbao }}` and check spec.snapshots and the
             SnapshotsReady condition.
-          runbook_url: https://github.com/baokms/baokms/blob/main/docs/openbao/backup.md#troubleshoot-backups
+          runbook_url: https://github.com/baokms/baokms/blob/main/docs/runbooks/OpenBaoKeyNotBackedUp.md
 
       # 1h allows time to create a new key. A key that disappears causes OpenBaoDegraded sooner.
       - alert: OpenBaoKeyMissing
@@ -99,7 +99,7 @@ groups:
           description: >-
             Run `kubectl -n {{ $labels.openbao_namespace }} describe openbaocluster {{ $labels.openbao }}` and check the
             name in spec.kmsKeys. If a provider has used the key, restore a backup instead of re-creating the key.
-          runbook_url: https://github.com/baokms/baokms/blob/main/docs/openbao/restore.md#restore-an-older-backup
+          runbook_url: https://github.com/baokms/baokms/blob/main/docs/runbooks/OpenBaoKeyMissing.md
 
       # Failed API requests are retried within seconds, so 5m excludes transient errors.
       - alert: OpenBaoDegraded
@@ -117,7 +117,7 @@ groups:
           description: >-
             The controller cannot recover automatically. Run `kubectl -n {{ $labels.openbao_namespace }} describe
             openbaocluster {{ $labels.openbao }}`; the Degraded condition gives the next step.
-          runbook_url: https://github.com/baokms/baokms/blob/main/docs/openbao/troubleshoot.md
+          runbook_url: https://github.com/baokms/baokms/blob/main/docs/runbooks/OpenBaoDegraded.md
 
       # cert-manager renews a 90-day CA with 30 days left, so 28 days excludes normal renewals.
       - alert: OpenBaoCAExpiring
@@ -135,7 +135,7 @@ groups:
           description: >-
             An expired CA breaks client connections (tls-ca), administrator logins (admin-ca), unsealing
             (seal-ca) or backups (s3-ca). Replace the CA as described in the runbook.
-          runbook_url: https://github.com/baokms/baokms/blob/main/docs/openbao/tls.md
+          runbook_url: https://github.com/baokms/baokms/blob/main/docs/runbooks/OpenBaoCAExpiring.md
 
       # The controller also starts a rotation by itself, but it cannot update the clients.
       - alert: OpenBaoCARotationPending
@@ -153,7 +153,7 @@ groups:
           description: >-
             Providers that lack the new CA will be unable to connect once it is in use. Install the current CA
             bundle on every client, then complete the rotation as described in the runbook.
-          runbook_url: https://github.com/baokms/baokms/blob/main/docs/openbao/tls.md#replace-the-tls-ca
+          runbook_url: https://github.com/baokms/baokms/blob/main/docs/runbooks/OpenBaoCARotationPending.md
 
       # 2h allows for the first drill and for several retries.
       - alert: OpenBaoRestoreNotVerified
@@ -173,7 +173,7 @@ groups:
           description: >-
             The backups may be unusable. Keep all seal keys, and check the RestoreVerified condition for the
             cause.
-          runbook_url: https://github.com/baokms/baokms/blob/main/docs/openbao/restore-drills.md#investigate-a-failed-drill
+          runbook_url: https://github.com/baokms/baokms/blob/main/docs/runbooks/OpenBaoRestoreNotVerified.md
 
       # The alerts above cannot fire without the controller. Only the leader exports these metrics,
       # and 10m allows for a rollout.
@@ -191,4 +191,4 @@ groups:
             OpenBao keeps running, but certificates are not renewed and node failures are not reported. Run `kubectl get
             pods,leases --all-namespaces | grep bao-kms-openbao` and check the lease holder's log. If the controller is
             running, check that Prometheus scrapes it with a token that can get /metrics.
-          runbook_url: https://github.com/baokms/baokms/blob/main/docs/openbao.md#monitoring
+          runbook_url: https://github.com/baokms/baokms/blob/main/docs/runbooks/OpenBaoControllerAbsent.md

@@ -49,7 +49,7 @@ tests:
               description: >-
                 An expired CA breaks client connections (tls-ca), administrator logins (admin-ca), unsealing
                 (seal-ca) or backups (s3-ca). Replace the CA as described in the runbook.
-              runbook_url: https://github.com/baokms/baokms/blob/main/docs/openbao/tls.md
+              runbook_url: https://github.com/baokms/baokms/blob/main/docs/runbooks/OpenBaoCAExpiring.md
       - {alertname: OpenBaoCARotationPending, eval_time: 10m, exp_alerts: []}
       - alertname: OpenBaoCARotationPending
         eval_time: 190m
@@ -60,7 +60,7 @@ tests:
               description: >-
                 Providers that lack the new CA will be unable to connect once it is in use. Install the current CA
                 bundle on every client, then complete the rotation as described in the runbook.
-              runbook_url: https://github.com/baokms/baokms/blob/main/docs/openbao/tls.md#replace-the-tls-ca
+              runbook_url: https://github.com/baokms/baokms/blob/main/docs/runbooks/OpenBaoCARotationPending.md
       - {alertname: OpenBaoRestoreNotVerified, eval_time: 10m, exp_alerts: []}
       - alertname: OpenBaoRestoreNotVerified
         eval_time: 190m
@@ -71,7 +71,7 @@ tests:
               description: >-
                 The backups may be unusable. Keep all seal keys, and check the RestoreVerified condition for the
                 cause.
-              runbook_url: https://github.com/baokms/baokms/blob/main/docs/openbao/restore-drills.md#investigate-a-failed-drill
+              runbook_url: https://github.com/baokms/baokms/blob/main/docs/runbooks/OpenBaoRestoreNotVerified.md
 
   - name: one cluster loses quorum and another is degraded
     interval: 30s
@@ -101,7 +101,7 @@ tests:
                 Dependent Kubernetes clusters keep running on cached keys, but an API server that restarts may be unable
                 to read Secrets. Do not delete any volumes or pods. Run `kubectl -n keys describe openbaocluster bao`,
                 inspect the pods, and recover the unavailable nodes.
-              runbook_url: https://github.com/baokms/baokms/blob/main/docs/openbao/recover-quorum.md
+              runbook_url: https://github.com/baokms/baokms/blob/main/docs/runbooks/OpenBaoNoLeader.md
 
   - name: snapshots fail for more than a day in one of two clusters
     interval: 1m

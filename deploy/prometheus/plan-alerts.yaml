@@ -34,7 +34,7 @@ groups:
             Run `kubectl baokms status {{ $labels.plan }}` to see the cause and the next step. A node is unhealthy or
             conflicts with the plan, a rewrite failed, or an approval lapsed. Do not retire versions or raise
             min_decryption_version until you know the cause.
-          runbook_url: https://github.com/baokms/baokms/blob/main/docs/manager.md#plan-reasons
+          runbook_url: https://github.com/baokms/baokms/blob/main/docs/runbooks/OpenBaoKMSPlanStalled.md
 
       # An automatic rotation can need a manual step while nobody is watching. 4h allows for a
       # planned retirement. Optional steps never alert.
@@ -51,7 +51,7 @@ groups:
           description: >-
             Run `kubectl baokms status {{ $labels.plan }}` and perform the next step. The rotation or retirement
             cannot finish without it.
-          runbook_url: https://github.com/baokms/baokms/blob/main/docs/manager.md#check-the-status
+          runbook_url: https://github.com/baokms/baokms/blob/main/docs/runbooks/OpenBaoKMSPlanWaitingForOperator.md
 
       # A rotation takes about 10m plus the rewrite. Increase `for` if you use a long
       # spec.settleTime.
@@ -68,7 +68,7 @@ groups:
           description: >-
             Run `kubectl baokms status {{ $labels.plan }}` to see what the plan is waiting for. Late reports restart
             the settle time, and an unavailable webhook can block a rewrite.
-          runbook_url: https://github.com/baokms/baokms/blob/main/docs/manager.md#troubleshooting
+          runbook_url: https://github.com/baokms/baokms/blob/main/docs/runbooks/OpenBaoKMSPlanSlow.md
 
       # The other plan alerts rely on a current status. This one needs no metrics from the manager.
       # 10m allows for a rollout.
@@ -88,7 +88,7 @@ groups:
           description: >-
             The status has expired or describes an earlier spec, so do not act on it. Run `kubectl -n baokms-system
             get pods,lease` and check the lease holder's log.
-          runbook_url: https://github.com/baokms/baokms/blob/main/docs/manager.md#component-failures
+          runbook_url: https://github.com/baokms/baokms/blob/main/docs/runbooks/OpenBaoKMSPlanStatusStale.md
 
       # The reporter writes at least every 2m while the provider responds, and a report is valid for
       # 3m by default. 10m allows for a restart or drain. The value is a duration, so `for` is
@@ -106,7 +106,7 @@ groups:
             Plans that include this node cannot converge. Run `kubectl get knr {{ $labels.report }} -o yaml`. If the
             ProviderReachable condition is False, its message gives the cause; otherwise, check the node's reporter pod.
             If the node was removed, delete its KMSNodeReport.
-          runbook_url: https://github.com/baokms/baokms/blob/main/docs/manager.md#report-reasons
+          runbook_url: https://github.com/baokms/baokms/blob/main/docs/runbooks/OpenBaoKMSNodeReportStale.md
 
       # A new plan can list a node before its reporter starts, so allow 15m. The join includes the
       # provider because nodes of different control planes can share a name in a management cluster.
@@ -126,7 +126,7 @@ groups:
             The plan cannot converge until every node has a report. Verify the node name, and check for a reporter on
             that node with `kubectl -n baokms-system get pods -o wide`. Reporters run on nodes labeled
             node-role.kubernetes.io/control-plane and cannot start until the report socket's directory exists.
-          runbook_url: https://github.com/baokms/baokms/blob/main/docs/manager.md#troubleshooting
+          runbook_url: https://github.com/baokms/baokms/blob/main/docs/runbooks/OpenBaoKMSNodeReportMissing.md
 
       # Only the leader exports plan metrics. Failover takes up to 15s, and 10m allows for a
       # rollout.
@@ -144,7 +144,7 @@ groups:
             Plan statuses are no longer updated. Encryption and the provider's commands do not depend on the manager.
             Run `kubectl -n baokms-system get pods,lease` and check the lease holder's log. If the manager is running,
             check that Prometheus scrapes it with a token that can get /metrics.
-          runbook_url: https://github.com/baokms/baokms/blob/main/docs/manager.md#component-failures
+          runbook_url: https://github.com/baokms/baokms/blob/main/docs/runbooks/OpenBaoKMSManagerAbsent.md
 
       # Write conflicts are retried immediately and are not counted as errors. Other retries back
       # off to at most 1m, so a persistent failure appears in every 3m window. 10m allows for an API
@@ -163,4 +163,4 @@ groups:
           description: >-
             A plan's status may be outdated. Run `kubectl -n baokms-system logs deployment/bao-kms-manager` to find the
             plan and the API server's error. Common causes are missing RBAC permissions and outdated CRDs.
-          runbook_url: https://github.com/baokms/baokms/blob/main/docs/manager.md#troubleshooting
+          runbook_url: https://github.com/baokms/baokms/blob/main/docs/runbooks/OpenBaoKMSManagerErrors.md

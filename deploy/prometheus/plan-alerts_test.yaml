@@ -116,7 +116,7 @@ tests:
                 Plans that include this node cannot converge. Run `kubectl get knr x.cp-1 -o yaml`. If the
                 ProviderReachable condition is False, its message gives the cause; otherwise, check the node's reporter
                 pod. If the node was removed, delete its KMSNodeReport.
-              runbook_url: https://github.com/baokms/baokms/blob/main/docs/manager.md#report-reasons
+              runbook_url: https://github.com/baokms/baokms/blob/main/docs/runbooks/OpenBaoKMSNodeReportStale.md
 
   - name: two control planes with identical node names in one management cluster
     interval: 30s
@@ -156,7 +156,7 @@ tests:
                 Plan statuses are no longer updated. Encryption and the provider's commands do not depend on the
                 manager. Run `kubectl -n baokms-system get pods,lease` and check the lease holder's log. If the manager
                 is running, check that Prometheus scrapes it with a token that can get /metrics.
-              runbook_url: https://github.com/baokms/baokms/blob/main/docs/manager.md#component-failures
+              runbook_url: https://github.com/baokms/baokms/blob/main/docs/runbooks/OpenBaoKMSManagerAbsent.md
 
   - name: status updates fail persistently
     interval: 30s
