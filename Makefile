@@ -91,6 +91,24 @@ lint: ## Run golangci-lint and actionlint, and verify go.mod and generated files
 vulncheck: ## Check the binaries' code and the release toolchain for known vulnerabilities
 	GOTOOLCHAIN=go$(GO_VERSION) $(GOVULNCHECK) ./cmd/...
 
+##@ Documentation
+
+MKDOCS := PYTHONPATH=$(BIN)/mkdocs PYTHONPYCACHEPREFIX=$(BIN)/pycache python3 -m mkdocs
+
+$(BIN)/mkdocs: hack/docs/requirements.txt
+	rm -rf $@ $@.tmp
+	python3 -m pip install --quiet --disable-pip-version-check --root-user-action=ignore \
+		--no-compile --no-deps --only-binary=:all: --target $@.tmp --requirement $<
+	mv $@.tmp $@
+
+.PHONY: docs
+docs: build $(BIN)/mkdocs ## Build the documentation site in bin/site and check its links
+	$(MKDOCS) build
+
+.PHONY: docs-serve
+docs-serve: build $(BIN)/mkdocs ## Preview the documentation site at http://127.0.0.1:8000
+	$(MKDOCS) serve --no-strict --livereload
+
 ##@ Test
 
 # `make lint` runs go vet.

@@ -24,7 +24,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [lint, test, demo, vulncheck, docker-build]
+        target: [lint, docs, test, demo, vulncheck, docker-build]
     steps:
       - uses: actions/checkout@v5
         with:

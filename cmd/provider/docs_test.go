@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -27,7 +28,11 @@ func TestDocumentedCommandsAreValid(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	pages = append(pages, guides...)
+	runbooks, err := filepath.Glob("../../docs/runbooks/*.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	pages = slices.Concat(pages, guides, runbooks)
 	found := 0
 	for _, page := range append(pages, "../../README.md") {
 		found += clitest.CheckDocument(t, page, func(stdout *bytes.Buffer) *cobra.Command {

@@ -13,6 +13,12 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/types"
 )
 
+// imageWithoutArtifactType omits the optional artifactType field from an image's index entry. Older
+// clients, such as skopeo 1.9, drop the field when they copy the index, which changes its digest.
+type imageWithoutArtifactType struct{ v1.Image }
+
+func (imageWithoutArtifactType) ArtifactType() (string, error) { return "", nil }
+
 // writeImages writes each binary's image and lists them in images.txt, one REPOSITORY@DIGEST per
 // line. It returns the digests by binary name.
 func (r release) writeImages(platforms []platform) (map[string]string, error) {
@@ -58,7 +64,7 @@ func (r release) writeImage(name, user string, platforms []platform) (string, er
 			return "", err
 		}
 		index = mutate.AppendManifests(index, mutate.IndexAddendum{
-			Add: image, Descriptor: v1.Descriptor{Platform: &v1.Platform{OS: p.os, Architecture: p.arch}},
+			Add: imageWithoutArtifactType{image}, Descriptor: v1.Descriptor{Platform: &v1.Platform{OS: p.os, Architecture: p.arch}},
 		})
 	}
 	digest, err := index.Digest()

@@ -45,6 +45,8 @@ func newShell(t *testing.T) *shell {
 	return &shell{home: home, env: []string{
 		"HOME=" + home,
 		"XDG_RUNTIME_DIR=" + home,
+		// Requests to Sigstore fail immediately. Loopback addresses bypass the proxy.
+		"HTTPS_PROXY=http://127.0.0.1:1",
 		"LD_LIBRARY_PATH=" + strings.Join(append(libraries, baseLibraries...), ":"),
 		fmt.Sprintf("PATH=%[1]s/hack/release:%[1]s/bin/servers:%[1]s/bin/tools/registry/usr/bin:%s", root, os.Getenv("PATH")),
 	}}

@@ -69,6 +69,7 @@ func findTool(t testing.TB, name string) string {
 type alert struct {
 	Alert       string            `json:"alert"`
 	Expr        string            `json:"expr"`
+	Labels      map[string]string `json:"labels"`
 	Annotations map[string]string `json:"annotations"`
 }
 
@@ -89,35 +90,41 @@ func (component assets) loadAlerts(t testing.TB) []alert {
 	return all
 }
 
-// loadHeadingURLs returns the URL of every page in docs/ and of its headings.
-func loadHeadingURLs(t *testing.T) map[string]bool {
-	pages, err := filepath.Glob(repoPath(t, "docs", "*.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	guides, err := filepath.Glob(repoPath(t, "docs", "*", "*.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	punctuation, all := regexp.MustCompile(`[^\p{L}\p{N}\- _]`), map[string]bool{}
-	for _, page := range append(pages, guides...) {
-		name := strings.TrimPrefix(page, repoPath(t, "docs")+"/")
-		url := "https://github.com/baokms/baokms/blob/main/docs/" + name
-		all[url] = true
-		for line := range strings.Lines(readRepoFile(t, "docs", name)) {
-			if strings.HasPrefix(line, "#") {
-				heading := punctuation.ReplaceAllString(strings.ToLower(strings.TrimSpace(strings.TrimLeft(line, "#"))), "")
-				all[url+"#"+strings.ReplaceAll(heading, " ", "-")] = true
+func TestEveryAlertHasItsOwnRunbook(t *testing.T) {
+	index := readRepoFile(t, "docs/runbooks/README.md")
+	expectedFiles := map[string]bool{"README.md": true}
+	for _, component := range allAssets {
+		for _, a := range component.loadAlerts(t) {
+			file, severity := a.Alert+".md", a.Labels["severity"]
+			expectedFiles[file] = true
+			wantURL := "https://github.com/baokms/baokms/blob/main/docs/runbooks/" + file
+			if got := a.Annotations["runbook_url"]; got != wantURL {
+				t.Errorf("%s: runbook_url = %q, want %q", a.Alert, got, wantURL)
+			}
+			runbook := readRepoFile(t, "docs/runbooks", file)
+			for _, line := range []string{"# " + a.Alert, "Severity: **" + severity + "**", "## Impact", "## Diagnosis", "## Mitigation"} {
+				if !strings.Contains(runbook, line+"\n") {
+					t.Errorf("%s does not contain the line %q", file, line)
+				}
+			}
+			if !strings.Contains(index, "("+file+") | "+severity+" |") {
+				t.Errorf("the runbook index does not list %s as %s", a.Alert, severity)
 			}
 		}
 	}
-	return all
+	entries, err := os.ReadDir(repoPath(t, "docs/runbooks"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, entry := range entries {
+		if !expectedFiles[entry.Name()] {
+			t.Errorf("the runbook %s has no alert", entry.Name())
+		}
+	}
 }
 
-// The rules must pass promtool's checks and unit tests. Each alert needs a test in which it fires
-// and a runbook URL that points to an existing page or heading.
+// The rules must pass promtool's checks and unit tests. Each alert needs a test in which it fires.
 func TestAlertingRules(t *testing.T) {
-	headings := loadHeadingURLs(t)
 	for _, component := range allAssets {
 		t.Run(component.rules, func(t *testing.T) {
 			for _, args := range [][]string{
@@ -132,23 +139,14 @@ func TestAlertingRules(t *testing.T) {
 			}
 			tests := readRepoFile(t, "deploy", "prometheus", component.rules+"_test.yaml")
 			for _, a := range component.loadAlerts(t) {
-				if !expectsFiring(tests, a.Alert) {
+				// The trailing comma matches expected samples, which have more labels, but not
+				// queries.
+				if !strings.Contains(tests, `ALERTS{alertname="`+a.Alert+`",alertstate="firing",`) {
 					t.Errorf("no rule test expects %s to fire", a.Alert)
-				}
-				if url := a.Annotations["runbook_url"]; !headings[url] {
-					t.Errorf("%s: runbook URL %q does not match a heading in docs/", a.Alert, url)
 				}
 			}
 		})
 	}
-}
-
-// expectsFiring reports whether a promtool test file expects the alert as an ALERTS sample or in
-// exp_alerts.
-func expectsFiring(tests, name string) bool {
-	// The trailing comma matches expected samples, which have more labels, but not queries.
-	return strings.Contains(tests, `ALERTS{alertname="`+name+`",alertstate="firing",`) ||
-		regexp.MustCompile(`alertname: `+name+`\s+eval_time: \w+\s+exp_alerts:\s+- exp_labels`).MatchString(tests)
 }
 
 // panel is a panel's title and its queries.

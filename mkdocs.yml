@@ -1,0 +1,175 @@
+# The documentation site. Run `make docs` to build it, or `make docs-serve` to preview it.
+site_name: baokms
+site_description: Kubernetes encryption at rest with OpenBao
+repo_url: https://github.com/baokms/baokms
+edit_uri: edit/main/docs/
+site_dir: bin/site
+exclude_docs: "*.go"
+hooks: [hack/docs/hooks.py]
+extra_css: [assets/site.css]
+
+strict: true
+validation:
+  absolute_links: warn
+  anchors: warn
+  omitted_files: warn
+  unrecognized_links: warn
+
+theme:
+  name: material
+  font: false
+  icon:
+    logo: material/shield-key
+  features:
+    - content.action.edit
+    - content.code.copy
+    - navigation.footer
+    - navigation.tabs
+    - search.highlight
+  palette:
+    - media: "(prefers-color-scheme: light)"
+      scheme: default
+      toggle: {icon: material/weather-night, name: Switch to dark mode}
+    - media: "(prefers-color-scheme: dark)"
+      scheme: slate
+      toggle: {icon: material/weather-sunny, name: Switch to light mode}
+
+# These extensions reproduce GitHub's list numbering, diagrams and heading anchors.
+markdown_extensions:
+  - attr_list
+  - sane_lists
+  - pymdownx.highlight
+  - pymdownx.superfences:
+      custom_fences:
+        - name: mermaid
+          class: mermaid
+          format: !!python/name:pymdownx.superfences.fence_code_format
+  - toc:
+      permalink: true
+      slugify: !!python/object/apply:pymdownx.slugs.slugify {kwds: {case: lower}}
+
+nav:
+  - Get started:
+      - Overview: README.md
+      - quick-start.md
+      - support.md
+      - Comparison: compare.md
+  - Concepts:
+      - concepts/architecture.md
+      - concepts/key-lifecycle.md
+      - threat-model.md
+  - Install:
+      - kubeadm: install/kubeadm.md
+      - Ansible and Kubespray: install/ansible.md
+      - Cluster API: install/cluster-api.md
+      - k3s and RKE2: install/k3s.md
+      - Talos: install/talos.md
+      - hosted.md
+      - openshift.md
+      - install/manual.md
+      - install/init.md
+      - install/migrate.md
+      - vault.md
+      - release.md
+  - Operate:
+      - Monitor, rotate and upgrade: operate.md
+      - Use the manager: manager.md
+      - verify-encryption.md
+      - rewrite.md
+      - retire.md
+      - migrate-key.md
+      - install/credentials.md
+  - Run OpenBao:
+      - Overview: openbao.md
+      - openbao/install.md
+      - openbao/expose.md
+      - openbao/backup.md
+      - openbao/restore-drills.md
+      - openbao/production.md
+      - openbao/scale.md
+      - openbao/upgrade.md
+      - openbao/tls.md
+      - openbao/seal.md
+      - openbao/recovery-keys.md
+      - openbao/restore.md
+      - openbao/recover-quorum.md
+  - Troubleshoot:
+      - Provider and API server: troubleshoot.md
+      - OpenBaoCluster: openbao/troubleshoot.md
+      - runbooks/README.md
+      - Provider alerts:
+          - runbooks/OpenBaoKMSAADErrors.md
+          - runbooks/OpenBaoKMSAbsent.md
+          - runbooks/OpenBaoKMSCertificateExpiring.md
+          - runbooks/OpenBaoKMSCertificateTTLLow.md
+          - runbooks/OpenBaoKMSDown.md
+          - runbooks/OpenBaoKMSEndpointQuarantined.md
+          - runbooks/OpenBaoKMSKeyIDHashDiffers.md
+          - runbooks/OpenBaoKMSKeyIdentityDiffers.md
+          - runbooks/OpenBaoKMSKeyRotationOverdue.md
+          - runbooks/OpenBaoKMSLoginFailing.md
+          - runbooks/OpenBaoKMSNotReady.md
+          - runbooks/OpenBaoKMSOpenBaoSlow.md
+          - runbooks/OpenBaoKMSPanic.md
+          - runbooks/OpenBaoKMSPersistenceDegraded.md
+          - runbooks/OpenBaoKMSPlaintextWrites.md
+          - runbooks/OpenBaoKMSProviderUnused.md
+          - runbooks/OpenBaoKMSRequestsFailing.md
+          - runbooks/OpenBaoKMSRequestsSlow.md
+          - runbooks/OpenBaoKMSRestartLoop.md
+          - runbooks/OpenBaoKMSRotationStuckPending.md
+          - runbooks/OpenBaoKMSSocketFailing.md
+          - runbooks/OpenBaoKMSStatusCacheStale.md
+          - runbooks/OpenBaoKMSTokenRejected.md
+          - runbooks/OpenBaoKMSTokenTTLLow.md
+          - runbooks/OpenBaoKMSUnknownKeyIDs.md
+      - Manager alerts:
+          - runbooks/OpenBaoKMSManagerAbsent.md
+          - runbooks/OpenBaoKMSManagerErrors.md
+          - runbooks/OpenBaoKMSNodeReportMissing.md
+          - runbooks/OpenBaoKMSNodeReportStale.md
+          - runbooks/OpenBaoKMSPlanSlow.md
+          - runbooks/OpenBaoKMSPlanStalled.md
+          - runbooks/OpenBaoKMSPlanStatusStale.md
+          - runbooks/OpenBaoKMSPlanWaitingForOperator.md
+      - OpenBaoCluster alerts:
+          - runbooks/OpenBaoCAExpiring.md
+          - runbooks/OpenBaoCARotationPending.md
+          - runbooks/OpenBaoControllerAbsent.md
+          - runbooks/OpenBaoDegraded.md
+          - runbooks/OpenBaoKeyMissing.md
+          - runbooks/OpenBaoKeyNotBackedUp.md
+          - runbooks/OpenBaoNoLeader.md
+          - runbooks/OpenBaoQuorumAtRisk.md
+          - runbooks/OpenBaoRestoreNotVerified.md
+          - runbooks/OpenBaoSnapshotStale.md
+  - Reference:
+      - Provider configuration: configuration.md
+      - reference/provider.md
+      - reference/manager.md
+      - Custom resources: reference/api.md
+      - reference/chart.md
+  - Contribute:
+      - develop.md
+      - Design:
+          - Contents: design/README.md
+          - design/overview.md
+          - design/identity.md
+          - design/registry.md
+          - design/kms-service.md
+          - design/openbao.md
+          - design/config-and-cli.md
+          - design/install.md
+          - design/observability.md
+          - design/manager.md
+          - design/evidence.md
+          - design/openbao-cluster.md
+          - design/openbao-backups.md
+          - design/openbao-seal.md
+          - design/openbao-on-kubernetes.md
+          - design/openbao-2.7.md
+          - design/release.md
+          - design/testing.md
+          - design/official-tests.md
+          - design/real-node.md
+          - design/style.md
