@@ -24,6 +24,7 @@ theme:
     - content.action.edit
     - content.code.copy
     - navigation.footer
+    - navigation.prune
     - navigation.tabs
     - search.highlight
   palette:
@@ -98,51 +99,51 @@ nav:
       - OpenBaoCluster: openbao/troubleshoot.md
       - runbooks/README.md
       - Provider alerts:
-          - runbooks/OpenBaoKMSAADErrors.md
-          - runbooks/OpenBaoKMSAbsent.md
-          - runbooks/OpenBaoKMSCertificateExpiring.md
-          - runbooks/OpenBaoKMSCertificateTTLLow.md
-          - runbooks/OpenBaoKMSDown.md
-          - runbooks/OpenBaoKMSEndpointQuarantined.md
-          - runbooks/OpenBaoKMSKeyIDHashDiffers.md
-          - runbooks/OpenBaoKMSKeyIdentityDiffers.md
-          - runbooks/OpenBaoKMSKeyRotationOverdue.md
-          - runbooks/OpenBaoKMSLoginFailing.md
-          - runbooks/OpenBaoKMSNotReady.md
-          - runbooks/OpenBaoKMSOpenBaoSlow.md
-          - runbooks/OpenBaoKMSPanic.md
-          - runbooks/OpenBaoKMSPersistenceDegraded.md
-          - runbooks/OpenBaoKMSPlaintextWrites.md
-          - runbooks/OpenBaoKMSProviderUnused.md
-          - runbooks/OpenBaoKMSRequestsFailing.md
-          - runbooks/OpenBaoKMSRequestsSlow.md
-          - runbooks/OpenBaoKMSRestartLoop.md
-          - runbooks/OpenBaoKMSRotationStuckPending.md
-          - runbooks/OpenBaoKMSSocketFailing.md
-          - runbooks/OpenBaoKMSStatusCacheStale.md
-          - runbooks/OpenBaoKMSTokenRejected.md
-          - runbooks/OpenBaoKMSTokenTTLLow.md
-          - runbooks/OpenBaoKMSUnknownKeyIDs.md
+          - AADErrors: runbooks/OpenBaoKMSAADErrors.md
+          - Absent: runbooks/OpenBaoKMSAbsent.md
+          - CertificateExpiring: runbooks/OpenBaoKMSCertificateExpiring.md
+          - CertificateTTLLow: runbooks/OpenBaoKMSCertificateTTLLow.md
+          - Down: runbooks/OpenBaoKMSDown.md
+          - EndpointQuarantined: runbooks/OpenBaoKMSEndpointQuarantined.md
+          - KeyIDHashDiffers: runbooks/OpenBaoKMSKeyIDHashDiffers.md
+          - KeyIdentityDiffers: runbooks/OpenBaoKMSKeyIdentityDiffers.md
+          - KeyRotationOverdue: runbooks/OpenBaoKMSKeyRotationOverdue.md
+          - LoginFailing: runbooks/OpenBaoKMSLoginFailing.md
+          - NotReady: runbooks/OpenBaoKMSNotReady.md
+          - OpenBaoSlow: runbooks/OpenBaoKMSOpenBaoSlow.md
+          - Panic: runbooks/OpenBaoKMSPanic.md
+          - PersistenceDegraded: runbooks/OpenBaoKMSPersistenceDegraded.md
+          - PlaintextWrites: runbooks/OpenBaoKMSPlaintextWrites.md
+          - ProviderUnused: runbooks/OpenBaoKMSProviderUnused.md
+          - RequestsFailing: runbooks/OpenBaoKMSRequestsFailing.md
+          - RequestsSlow: runbooks/OpenBaoKMSRequestsSlow.md
+          - RestartLoop: runbooks/OpenBaoKMSRestartLoop.md
+          - RotationStuckPending: runbooks/OpenBaoKMSRotationStuckPending.md
+          - SocketFailing: runbooks/OpenBaoKMSSocketFailing.md
+          - StatusCacheStale: runbooks/OpenBaoKMSStatusCacheStale.md
+          - TokenRejected: runbooks/OpenBaoKMSTokenRejected.md
+          - TokenTTLLow: runbooks/OpenBaoKMSTokenTTLLow.md
+          - UnknownKeyIDs: runbooks/OpenBaoKMSUnknownKeyIDs.md
       - Manager alerts:
-          - runbooks/OpenBaoKMSManagerAbsent.md
-          - runbooks/OpenBaoKMSManagerErrors.md
-          - runbooks/OpenBaoKMSNodeReportMissing.md
-          - runbooks/OpenBaoKMSNodeReportStale.md
-          - runbooks/OpenBaoKMSPlanSlow.md
-          - runbooks/OpenBaoKMSPlanStalled.md
-          - runbooks/OpenBaoKMSPlanStatusStale.md
-          - runbooks/OpenBaoKMSPlanWaitingForOperator.md
+          - ManagerAbsent: runbooks/OpenBaoKMSManagerAbsent.md
+          - ManagerErrors: runbooks/OpenBaoKMSManagerErrors.md
+          - NodeReportMissing: runbooks/OpenBaoKMSNodeReportMissing.md
+          - NodeReportStale: runbooks/OpenBaoKMSNodeReportStale.md
+          - PlanSlow: runbooks/OpenBaoKMSPlanSlow.md
+          - PlanStalled: runbooks/OpenBaoKMSPlanStalled.md
+          - PlanStatusStale: runbooks/OpenBaoKMSPlanStatusStale.md
+          - PlanWaitingForOperator: runbooks/OpenBaoKMSPlanWaitingForOperator.md
       - OpenBaoCluster alerts:
-          - runbooks/OpenBaoCAExpiring.md
-          - runbooks/OpenBaoCARotationPending.md
-          - runbooks/OpenBaoControllerAbsent.md
-          - runbooks/OpenBaoDegraded.md
-          - runbooks/OpenBaoKeyMissing.md
-          - runbooks/OpenBaoKeyNotBackedUp.md
-          - runbooks/OpenBaoNoLeader.md
-          - runbooks/OpenBaoQuorumAtRisk.md
-          - runbooks/OpenBaoRestoreNotVerified.md
-          - runbooks/OpenBaoSnapshotStale.md
+          - CAExpiring: runbooks/OpenBaoCAExpiring.md
+          - CARotationPending: runbooks/OpenBaoCARotationPending.md
+          - ControllerAbsent: runbooks/OpenBaoControllerAbsent.md
+          - Degraded: runbooks/OpenBaoDegraded.md
+          - KeyMissing: runbooks/OpenBaoKeyMissing.md
+          - KeyNotBackedUp: runbooks/OpenBaoKeyNotBackedUp.md
+          - NoLeader: runbooks/OpenBaoNoLeader.md
+          - QuorumAtRisk: runbooks/OpenBaoQuorumAtRisk.md
+          - RestoreNotVerified: runbooks/OpenBaoRestoreNotVerified.md
+          - SnapshotStale: runbooks/OpenBaoSnapshotStale.md
   - Reference:
       - Provider configuration: configuration.md
       - reference/provider.md

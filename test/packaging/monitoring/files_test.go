@@ -139,14 +139,20 @@ func TestAlertingRules(t *testing.T) {
 			}
 			tests := readRepoFile(t, "deploy", "prometheus", component.rules+"_test.yaml")
 			for _, a := range component.loadAlerts(t) {
-				// The trailing comma matches expected samples, which have more labels, but not
-				// queries.
-				if !strings.Contains(tests, `ALERTS{alertname="`+a.Alert+`",alertstate="firing",`) {
+				if !expectsFiring(tests, a.Alert) {
 					t.Errorf("no rule test expects %s to fire", a.Alert)
 				}
 			}
 		})
 	}
+}
+
+// expectsFiring reports whether a promtool test file expects the alert as an ALERTS sample or in
+// exp_alerts.
+func expectsFiring(tests, name string) bool {
+	// The trailing comma matches expected samples, which have more labels, but not queries.
+	return strings.Contains(tests, `ALERTS{alertname="`+name+`",alertstate="firing",`) ||
+		regexp.MustCompile(`alertname: `+name+`\s+eval_time: \w+\s+exp_alerts:\s+- exp_labels`).MatchString(tests)
 }
 
 // panel is a panel's title and its queries.
