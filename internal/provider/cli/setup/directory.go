@@ -29,7 +29,9 @@ type directory struct {
 }
 
 // reusedFiles are the patterns of the files that a later run reads.
-var reusedFiles = []string{settingsFile, configFile, planFile, gitignoreFile, clientCAFile, clientCAKeyFile, credentialDir + "/*/*"}
+var reusedFiles = []string{
+	settingsFile, configFile, planFile, gitignoreFile, clientCAFile, clientCAKeyFile, migrateFromFile, credentialDir + "/*/*",
+}
 
 // readDirectory returns a *FlagError unless path is absent, empty or the output of an earlier run.
 func readDirectory(path string) (*directory, error) {

@@ -134,6 +134,10 @@ func (c *cluster) generateSharedFiles(dir *directory) ([]file, error) {
 		{setupFile, 0o644, "creates the key, policy and role", []byte(script)},
 	}
 	if c.MigrateFrom != "" {
+		if dir.has(migrateFromFile) && !slices.Equal(dir.files[migrateFromFile], c.source.content) {
+			return nil, newFlagError("migrate-from", "differs from the saved "+migrateFromFile+", whose keys older etcd backups may need",
+				"omit the flag; if no node uses the bundles yet, move the saved file away and run init again")
+		}
 		files = append(files, file{migrateFromFile, 0o600, "secret; older etcd backups need it", c.source.content})
 	}
 	if c.For == Talos {

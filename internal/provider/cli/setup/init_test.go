@@ -188,6 +188,7 @@ func TestRerunRejectsConflicts(t *testing.T) {
 		"lost CA key":           {"dir", func(o *Options) { remove(o, clientCAKeyFile) }},
 		"lost migration source": {"migrate-from", func(o *Options) { remove(o, migrateFromFile) }},
 		"lost configuration":    {"dir", func(o *Options) { remove(o, configFile) }},
+		"other migration keys":  {"migrate-from", func(o *Options) { o.MigrateFrom = "testdata/migrate/talos.yaml" }},
 		"key migration":         {"dir", func(o *Options) { o.MigrateFrom = forNextKey(t, *o, config.FirstInstance).MigrateFrom }},
 	} {
 		o := minimalOptions(t)
