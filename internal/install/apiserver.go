@@ -109,7 +109,7 @@ func (i *installer) confirmOrRevert(ctx context.Context) error {
 			"Check the logs of the kubelet and kube-apiserver, and run the command again", err, restoreErr)
 	}
 	return fmt.Errorf("%w\nThe previous configuration was restored, and the API server is ready. Check the logs of the kubelet and "+
-		"kube-apiserver, and that the manifest directory contains no copy of kube-apiserver.yaml", err)
+		"kube-apiserver", err)
 }
 
 // original records the encryption settings that an installation replaced.

@@ -174,6 +174,14 @@ func (c controlPlane) listEndpointAddresses() (addresses []string) {
 	return addresses
 }
 
+// unreachablePeerError identifies an API server whose state could not be read.
+type unreachablePeerError struct {
+	error
+	name string
+}
+
+func (e unreachablePeerError) Unwrap() error { return e.error }
+
 // readPeers returns the state of every other API server, sorted by name.
 func (i *installer) readPeers(ctx context.Context) (peers []serverState, err error) {
 	objects, err := i.local.listControlPlane(ctx)
@@ -194,7 +202,8 @@ func (i *installer) readPeers(ctx context.Context) (peers []serverState, err err
 			return nil, err
 		}
 		if err != nil {
-			return nil, refuse("cannot reach the API server on %s: %w; repair it, or delete its Node if it was permanently removed", name, err)
+			err = refuse("cannot reach the API server on %s: %w; repair it, or delete its Node if it was permanently removed", name, err)
+			return nil, unreachablePeerError{err, name}
 		}
 		peers = append(peers, state)
 	}

@@ -162,6 +162,9 @@ func (i *installer) resumeAndCheck(ctx context.Context) error {
 			return err
 		}
 	}
+	if err := checkManifestCopies(manifestPath); err != nil {
+		return err
+	}
 	if err := i.checkLoaded(ctx); IsRefusal(err) {
 		return err
 	} else if err != nil {
@@ -204,6 +207,11 @@ func (i *installer) reconcileStages(ctx context.Context) error {
 			return err
 		}
 	}
+	if i.result.Stage == goal {
+		if err := i.recordIncompatiblePeers(ctx, goal-direction); err != nil || len(i.result.WaitingFor) > 0 {
+			return err
+		}
+	}
 	for i.result.Stage != goal {
 		peers, err := i.readPeers(ctx)
 		if err != nil {
@@ -231,6 +239,27 @@ func (i *installer) reconcileStages(ctx context.Context) error {
 		return i.finishRollback(ctx)
 	}
 	return i.finishInstallation(ctx)
+}
+
+// recordIncompatiblePeers sets WaitingFor unless all peers have reached the required stage. A join or
+// an upgrade can change a stage without the installer. An unreachable peer is not an error here, so
+// that a playbook continues to that node and repairs its provider.
+func (i *installer) recordIncompatiblePeers(ctx context.Context, required Stage) error {
+	peers, err := i.readPeers(ctx)
+	if peer, ok := errors.AsType[unreachablePeerError](err); ok {
+		i.result.WaitingFor = []string{peer.name}
+		i.result.Next = fmt.Sprintf("This node is up to date, but the installer %v.", err)
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	lagging, err := i.spec.findLaggingPeers(required, i.result.Stage, peers)
+	if len(lagging) > 0 {
+		i.result.WaitingFor = lagging
+		i.result.Next = "The API servers cannot read each other's writes. " + describeNextRun(lagging)
+	}
+	return err
 }
 
 func (i *installer) recordLaggingPeers(next Stage, lagging []string) {

@@ -63,6 +63,24 @@ func parseManifest(content []byte) (*manifest, error) {
 	return nil, errNoContainer
 }
 
+// checkManifestCopies rejects other definitions of the API server's pod next to path. The kubelet
+// loads every file that is not hidden, and can switch to a copy without the encryption flags.
+func checkManifestCopies(path string) error {
+	files, err := filepath.Glob(filepath.Join(filepath.Dir(path), "[^.]*"))
+	if err != nil {
+		return err
+	}
+	for _, file := range files {
+		var pod corev1.Pod
+		content, err := os.ReadFile(file)
+		if err == nil && file != path && yaml.Unmarshal(content, &pod) == nil && pod.Name == apiServerName {
+			return refuse("%s also defines the API server, and the kubelet can start it instead of %s; move it to another directory",
+				file, filepath.Base(path))
+		}
+	}
+	return nil
+}
+
 // flagValues returns the value of each occurrence of a flag.
 func (m *manifest) flagValues(name string) (values []string) {
 	for _, arg := range slices.Concat(m.container.Command, m.container.Args) {

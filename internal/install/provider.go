@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"sigs.k8s.io/yaml"
 
 	"github.com/baokms/baokms/internal/bundle"
 )
@@ -47,6 +48,9 @@ func (i *installer) installProvider(ctx context.Context) error {
 	if err := i.restoreProvider(ctx, targets); err != nil {
 		return err
 	}
+	if err := i.spec.checkInstalledSocket(); err != nil {
+		return err
+	}
 	archive, err := i.spec.Marshal()
 	if err != nil {
 		return err
@@ -69,6 +73,21 @@ func (i *installer) installProvider(ctx context.Context) error {
 	return i.applyChange("Save the bundle in "+stateDir, func() error {
 		return errors.Join(discardBackups(targets...), writeFile(record))
 	})
+}
+
+// checkInstalledSocket refuses to replace a provider that serves another socket. init recognizes an
+// earlier provider only by its socket, so a migration from a custom one reuses its files and service.
+func (s *spec) checkInstalledSocket() error {
+	var installed struct{ Server struct{ SocketPath string } }
+	path := s.File(bundle.ConfigFile).Target
+	content, err := os.ReadFile(path)
+	if err == nil && yaml.Unmarshal(content, &installed) == nil {
+		if socket := installed.Server.SocketPath; socket != "" && socket != s.socketPath {
+			return refuse("%s configures a provider on %s, which the API server may still need; move that provider to %s "+
+				"and create new bundles with --migrate-from, or move the file away if it is unused", path, socket, s.socketPath)
+		}
+	}
+	return nil
 }
 
 // restoreProvider restores the replaced files. systemd or the kubelet restarts a failed provider.
