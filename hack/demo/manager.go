@@ -83,7 +83,10 @@ func (d *demo) startManager(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	manager, err := framework.StartManager(ctx, framework.ManagerOptions{Kubeconfig: kubeconfig, Dir: d.path("manager")})
+	// A leader exits if an API server restart outlasts its lease, and no kubelet would restart it.
+	manager, err := framework.StartManager(ctx, framework.ManagerOptions{
+		Kubeconfig: kubeconfig, Dir: d.path("manager"), Args: []string{"--leader-elect=false"},
+	})
 	return d.trackServer("bao-kms-manager run", manager, err)
 }
 
