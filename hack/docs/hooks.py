@@ -20,6 +20,9 @@ def on_page_markdown(markdown, page, config, **_):
     # Python-Markdown would end a list at a comment.
     markdown = re.sub(r"(?m)^ *<!-- test:\S+ -->\n", "", markdown)
     markdown = normalize_lists(markdown)
+    if page.file.src_uri == "reference/api.md":
+        # The generator keeps the line breaks of Go comments. Its own breaks follow a space.
+        markdown = re.sub(r"(?<=\S)<br />", " ", markdown)
     return re.sub(
         r"(?<=\]\()\.\./[^)#\s]*",
         lambda match: resolve_link(match[0], page, config.repo_url),
