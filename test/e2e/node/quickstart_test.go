@@ -190,7 +190,7 @@ func (c *cluster) runWithClient(operation func()) {
 		c.t.Fatal(err)
 	}
 	c.t.Logf("client: %+v", counts)
-	if counts.Reads == 0 || len(c.hosts) > 1 && counts.Outages > 0 {
-		c.t.Errorf("client: %+v, want successful reads and no outage", counts)
+	if len(c.hosts) > 1 && counts.Outages > 0 {
+		c.t.Errorf("client: %+v, want no outage", counts)
 	}
 }

@@ -10,7 +10,9 @@ umask 022
 create_root() {
 	mkdir -p usr/{bin,sbin,lib,lib32,lib64,libx32}
 	packages=$(dpkg-query -W -f '${Priority} ${Package}\n' | sed -n 's/^\(required\|important\) //p')
-	packages=$(apt-cache depends --recurse --installed --no-{recommends,suggests,conflicts,breaks,replaces,enhances} $packages curl openssl python3 |
+	# APT would spend seconds indexing the packages that are not installed.
+	packages=$(apt-cache -oDir::Etc::Source{List,Parts}=/dev/null -oDir::Cache::{,src}pkgcache= \
+		depends --recurse --installed --no-{recommends,suggests,conflicts,breaks,replaces,enhances} $packages curl openssl python3 |
 		grep '^[a-z0-9]' | sort -u)
 	packages=$(dpkg-query -W -f '${db:Status-Status} ${binary:Package}\n' $packages 2>/dev/null | sed -n 's/^\(installed\|triggers-[a-z]*\) //p' || true)
 	dpkg-query -L $packages | grep -v '^/usr/share/\(doc\|info\|locale\|man\)/' | sort -u |

@@ -67,7 +67,7 @@ def write(name, candidates):
 def run():
     counts = {"writes": 0, "reads": 0, "outages": 0}
     for first in itertools.cycle(range(len(servers))):
-        if os.path.exists("stop"):
+        if os.path.exists("stop") and counts["reads"] > 0:
             break
         time.sleep(1)
         name = write(uuid.uuid4().hex, servers[first:] + servers[:first])
