@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
+	"time"
 )
 
 // The administrative operations in this file use the root token.
@@ -101,11 +102,11 @@ func (b *OpenBao) RevokeLogins(ctx context.Context) (int, error) {
 	return revoked, nil
 }
 
-// SetRateLimit creates a named quota that rejects requests above perSecond with 429. The path is a
-// mount such as "transit-kms", or empty for all paths. The sys/ paths needed to remove the quota
-// are exempt.
-func (b *OpenBao) SetRateLimit(ctx context.Context, name, path string, perSecond float64) error {
-	in := map[string]any{"path": path, "rate": perSecond, "interval": "1s"}
+// SetRateLimit creates a named quota that allows limit requests per interval and rejects the rest
+// with 429. The path is a mount such as "transit-kms", or empty for all paths. The sys/ paths
+// needed to remove the quota are exempt.
+func (b *OpenBao) SetRateLimit(ctx context.Context, name, path string, limit int, interval time.Duration) error {
+	in := map[string]any{"path": path, "rate": limit, "interval": interval.String()}
 	if err := b.Root().Do(ctx, http.MethodPost, "sys/quotas/rate-limit/"+name, in, nil); err != nil {
 		return fmt.Errorf("adding a rate limit: %w", err)
 	}

@@ -48,7 +48,7 @@ func listDisruptions() []disruption {
 		}},
 		{"rate limited", []allowedFailure{allow(encrypt, codes.ResourceExhausted, codes.FailedPrecondition), allow(decrypt, codes.ResourceExhausted)},
 			func(f *fixture, _ *framework.Balancer) {
-				f.must(f.waitForLeader().SetRateLimit(f.t.Context(), "disruptions", framework.DefaultMount, 5))
+				f.must(f.waitForLeader().SetRateLimit(f.t.Context(), "disruptions", framework.DefaultMount, 5, time.Second))
 				f.runLoadFor(2 * time.Second)
 				f.must(f.waitForLeader().RemoveRateLimit(f.t.Context(), "disruptions"))
 			}},

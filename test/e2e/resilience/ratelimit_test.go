@@ -22,7 +22,7 @@ func TestRateLimit(t *testing.T) {
 		allow(decrypt, codes.ResourceExhausted, codes.Unavailable),
 	}
 	mount := f.startPhase("mount quota", limited...)
-	f.must(f.openbao.SetRateLimit(t.Context(), "mount", framework.DefaultMount, 5))
+	f.must(f.openbao.SetRateLimit(t.Context(), "mount", framework.DefaultMount, 5, time.Second))
 	f.waitForCode(mount.start, decrypt, codes.ResourceExhausted)
 	f.runLoadFor(5 * time.Second)
 	f.startPhase("mount quota removed", removing...)
@@ -30,7 +30,7 @@ func TestRateLimit(t *testing.T) {
 	f.waitForRecovery(time.Now())
 
 	global := f.startPhase("global quota", limited...)
-	f.must(f.openbao.SetRateLimit(t.Context(), "all", "", 1))
+	f.must(f.openbao.SetRateLimit(t.Context(), "all", "", 1, time.Second))
 	f.runLoadFor(10 * time.Second)
 	// Rate-limited requests are not audited, and a successful login lasts for half of the token's TTL.
 	f.assertAtMost("logins while rate limited", f.requestsSince(global).logins, 1+int(time.Since(global.start)/(3*time.Second)))

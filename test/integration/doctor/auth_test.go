@@ -112,7 +112,7 @@ func TestLoginRejected(t *testing.T) {
 		{
 			name: "rate limited",
 			mutate: func(t *testing.T) {
-				must(t, shared.SetRateLimit(t.Context(), "doctor", framework.JWTMount, 0.001))
+				must(t, shared.SetRateLimit(t.Context(), "doctor", framework.JWTMount, 1, time.Hour))
 				exhaustRateLimit(t, shared)
 			},
 			restore:    func(t *testing.T) { must(t, shared.RemoveRateLimit(t.Context(), "doctor")) },
