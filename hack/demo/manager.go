@@ -61,7 +61,9 @@ func (d *demo) writeKubeconfig(ctx context.Context, account string, tokenFlags .
 	return file, d.apiServer.WriteKubeconfig(file, framework.User{Token: strings.TrimSpace(token), Namespace: managerNamespace})
 }
 
-// startReporter starts the node reporter with a token that is bound to the Node.
+// startReporter starts the node reporter with a token that is bound to the Node. It reads no API
+// server metrics, so the plan advises the rewrite command on every Kubernetes version. An automatic
+// rewrite would require kube-controller-manager.
 func (d *demo) startReporter(ctx context.Context) error {
 	uid, err := d.kubectl.Run(ctx, "get", "node", nodeName, "-o", "jsonpath={.metadata.uid}")
 	if err != nil {
