@@ -125,6 +125,16 @@ func (u *upgradeScenario) restartProvider(i int, runsPrevious bool) {
 	u.assertInvariants("provider restarted on " + nodeName(i))
 }
 
+// installOpenBaoCRD applies the installed release's OpenBaoCluster CRD, which config/default omits.
+func (u *upgradeScenario) installOpenBaoCRD() {
+	u.t.Helper()
+	u.runKubectl("apply", "--server-side", "-k", u.manifestDir("openbao-base"))
+	poll.UntilSuccess(u.t, "OpenBaoClusters to be served", func() error {
+		_, err := u.kubectl.Run(u.t.Context(), "get", "openbaoclusters")
+		return err
+	})
+}
+
 // approveRetirement generates and applies a retirement of version 1 with the installed release.
 func (u *upgradeScenario) approveRetirement() {
 	u.t.Helper()
@@ -153,8 +163,8 @@ func TestUpgradeAndRollback(t *testing.T) {
 	f := newManagerFixture(t, fixtureOptions{rotated: true, release: link})
 	u := &upgradeScenario{scenario: &scenario{managerFixture: f}, manifest: planManifest{maxAge: "45s"},
 		runsPrevious: [3]bool{true, true, true}}
-	f.runKubectl("apply", "-f", filepath.Join(f.manifestDir("openbao"), "namespace.yaml"),
-		"-f", filepath.Join(f.manifestDir("samples"), "openbaocluster.yaml"))
+	u.installOpenBaoCRD()
+	f.runKubectl("apply", "-f", filepath.Join(f.manifestDir("samples"), "openbaocluster.yaml"))
 	must(t, f.OpenBao.ConfigureKey(t.Context(), f.OpenBao.Key(), map[string]any{"min_encryption_version": 2}))
 	f.startManager()
 	f.startReporters(0)
@@ -165,6 +175,7 @@ func TestUpgradeAndRollback(t *testing.T) {
 
 	switchRelease(t, link, current)
 	f.installManifests()
+	u.installOpenBaoCRD()
 	u.assertInvariants("CRDs upgraded")
 	u.restartControllers()
 	u.restartProvider(0, false)
@@ -183,6 +194,7 @@ func TestUpgradeAndRollback(t *testing.T) {
 		u.restartProvider(i, true)
 	}
 	f.installManifests()
+	u.installOpenBaoCRD()
 	u.restartControllers()
 	f.load.stopAndVerify()
 }
