@@ -14,8 +14,13 @@ func (d *demo) installCommands(context.Context) error {
 	if err := os.Mkdir(d.path("bin"), 0o700); err != nil {
 		return err
 	}
+	mv, err := exec.LookPath("mv")
+	if err != nil {
+		return err
+	}
 	for name, target := range map[string]string{
 		"bao": d.binaries.OpenBao, "kubectl": d.binaries.Kubectl, "kubectl-baokms": d.binaries.Manager, "bao-kms-provider": d.binaries.Provider,
+		"mv": mv,
 	} {
 		if err := os.Symlink(target, filepath.Join(d.path("bin"), name)); err != nil {
 			return err
@@ -26,7 +31,19 @@ func (d *demo) installCommands(context.Context) error {
 
 // runShell runs a command line in the demo's directory and returns its combined output. It does not
 // inherit the environment, which could refer to the user's own cluster or OpenBao server.
-func (d *demo) runShell(ctx context.Context, command string) (string, error) {
+func (d *demo) runShell(ctx context.Context, line string) (string, error) {
+	var output strings.Builder
+	for command := range strings.SplitSeq(line, " && ") {
+		out, err := d.runSimpleCommand(ctx, command)
+		if err != nil {
+			return "", err
+		}
+		output.WriteString(out)
+	}
+	return output.String(), nil
+}
+
+func (d *demo) runSimpleCommand(ctx context.Context, command string) (string, error) {
 	// With exec, canceling ctx stops the command instead of only its shell.
 	cmd := exec.CommandContext(ctx, "sh", "-c", "exec "+command)
 	cmd.Dir = d.dir

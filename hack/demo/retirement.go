@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
+	"strings"
 )
 
 // rewriteObjects rewrites all encrypted objects. It verifies that etcd uses the old key version
@@ -71,7 +72,8 @@ func (d *demo) planRetirement(ctx context.Context) error {
 		return err
 	}
 	// The command scans kubeadm's etcd by default.
-	if _, err := d.runShell(ctx, command+" --etcd "+d.etcd.Endpoint()); err != nil {
+	command = strings.Replace(command, " --before", " --etcd "+d.etcd.Endpoint()+" --before", 1)
+	if _, err := d.runShell(ctx, command); err != nil {
 		return err
 	}
 	manifest, err := os.ReadFile(d.path("plan.yaml"))

@@ -49,8 +49,11 @@ func (e *evaluation) setMinimumCommand(setting string, version int32) string {
 	return e.baoWriteCommand("config", fmt.Sprintf("%s=%d", setting, version))
 }
 
+// retireCommand replaces plan.yaml only on success, because a GitOps controller would prune the plan
+// if the file were left empty.
 func (e *evaluation) retireCommand(before int32) string {
-	return fmt.Sprintf(`kubectl baokms retire %s --before %d --backups "${BACKUPS:?}" > plan.yaml`, e.plan.Name, before)
+	return fmt.Sprintf(`kubectl baokms retire %s --before %d --backups "${BACKUPS:?}" > plan.yaml.new && mv plan.yaml.new plan.yaml`,
+		e.plan.Name, before)
 }
 
 func (e *evaluation) showPlanCommand() string {

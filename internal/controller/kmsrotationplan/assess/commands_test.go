@@ -1,6 +1,9 @@
 package assess_test
 
 import (
+	"os"
+	"os/exec"
+	"path/filepath"
 	"testing"
 	"time"
 
@@ -25,6 +28,20 @@ func TestBaoCommandUsesOnlyValidAnnotations(t *testing.T) {
 		f.plan.RecordRewrite(keyHash("", 3), "secrets")
 		if got, want := f.advance(6*time.Minute).Next.Command, "bao write "+c.want+"/config min_encryption_version=3"; got != want {
 			t.Errorf("key %q in namespace %q: command = %s, want %s", c.key, c.namespace, got, want)
+		}
+	}
+}
+
+func TestRetireCommandReplacesManifestOnlyOnSuccess(t *testing.T) {
+	advised := newSettledFixture(t).plan.Status.Next.Command
+	for kubectl, want := range map[string]string{"printf new": "new", "return 4": "old"} {
+		cmd := exec.CommandContext(t.Context(), "sh", "-c", "printf old > plan.yaml; BACKUPS=none; kubectl() { "+kubectl+"; }; "+advised)
+		cmd.Dir = t.TempDir()
+		if err := cmd.Run(); (err == nil) != (want == "new") {
+			t.Errorf("%s: unexpected result %v", kubectl, err)
+		}
+		if got, err := os.ReadFile(filepath.Join(cmd.Dir, "plan.yaml")); string(got) != want {
+			t.Errorf("%s: plan.yaml contains %q (%v), want %q", kubectl, got, err, want)
 		}
 	}
 }

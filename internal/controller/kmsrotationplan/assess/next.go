@@ -23,8 +23,8 @@ func (e *evaluation) chooseNextStep() (*v1alpha1.NextStep, v1alpha1.Phase) {
 		phase v1alpha1.Phase
 		step  func() *v1alpha1.NextStep
 	}{
-		{v1alpha1.Degraded, e.conflictStep},
 		{v1alpha1.Degraded, e.unblockVersionsStep},
+		{v1alpha1.Degraded, e.conflictStep},
 		{v1alpha1.Observing, e.nodeHealthStep},
 		{v1alpha1.Rotating, e.promotionStep},
 		{v1alpha1.Settling, e.preflightStep},
@@ -103,8 +103,9 @@ func (e *evaluation) conflictStep() *v1alpha1.NextStep {
 	return nil
 }
 
-// unblockVersionsStep reverts a min_decryption_version that was raised too early. That is not
-// possible for a version that OpenBao has deleted.
+// unblockVersionsStep reverts a min_decryption_version that was raised too early. It precedes all
+// other steps because API servers are failing. It cannot help if OpenBao has deleted the version or
+// the nodes use different Transit keys.
 func (e *evaluation) unblockVersionsStep() *v1alpha1.NextStep {
 	var names []string
 	minimum := int32(math.MaxInt32)
@@ -114,7 +115,7 @@ func (e *evaluation) unblockVersionsStep() *v1alpha1.NextStep {
 			names, minimum = append(names, n.name), min(minimum, oldest)
 		}
 	}
-	if len(names) == 0 {
+	if len(names) == 0 || e.keyMismatch != "" {
 		return nil
 	}
 	cause := newCause(ReasonVersionsBlocked, "The provider is unhealthy on %s, because min_decryption_version blocks a version that "+

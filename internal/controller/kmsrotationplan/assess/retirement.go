@@ -83,7 +83,8 @@ func (e *evaluation) decideNewApproval() (v1alpha1.ApprovalState, conditionResul
 	if !cause.matched() {
 		return v1alpha1.ApprovalApproved, cause
 	}
-	if earlier := trueIf(alreadyRetired)(e); earlier.matched() {
+	// A current scan that needs the removed versions must not be reported as a success.
+	if earlier := trueIf(alreadyRetired)(e); earlier.matched() && cause.reason != ReasonOldVersionsInUse {
 		return v1alpha1.ApprovalCompleted, earlier
 	}
 	return v1alpha1.ApprovalLapsed, cause
@@ -117,17 +118,30 @@ func (e *evaluation) oldestVersionRange() (lowest, highest int32) {
 	return lowest, highest
 }
 
-// retiredBefore returns the value of status.retiredBefore. The first complete observation
-// initializes it, because a plan cannot judge the retirements that preceded it.
+// retiredBefore returns the value of status.retiredBefore.
 func (e *evaluation) retiredBefore() int32 {
 	before := e.prev.RetiredBefore
-	if before == 0 && !e.matches(registriesUnknown) {
-		_, before = e.oldestVersionRange()
+	if before == 0 {
+		before = e.initialRetiredBefore()
 	}
 	if e.isRetirementIn(v1alpha1.ApprovalCompleted) {
 		before = max(before, e.retirement.BeforeVersion)
 	}
 	return before
+}
+
+// initialRetiredBefore returns the version below which a new plan accepts removals without a scan, or
+// 0 until every node reports. It accepts only a retirement that all nodes finished, and none if etcd
+// is known to have been restored.
+func (e *evaluation) initialRetiredBefore() int32 {
+	switch {
+	case e.retirement != nil && e.retirement.Reason == ReasonEtcdRestored:
+		return 1
+	case e.matches(registriesUnknown):
+		return 0
+	}
+	lowest, _ := e.oldestVersionRange()
+	return lowest
 }
 
 // lapsedDigests returns the value of status.lapsedDigests. An unfinished approval also lapses when

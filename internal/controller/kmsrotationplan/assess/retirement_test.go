@@ -172,3 +172,64 @@ func TestStatusPreviewsOnlyValidRetirementPlans(t *testing.T) {
 		}
 	}
 }
+
+// Neither re-creating the plan nor removing the rejected manifest can replace an accepted scan.
+func TestRejectedRetirementAppliedAnyway(t *testing.T) {
+	for name, reject := range map[string]func(*fixture){
+		"edited":          func(f *fixture) { f.plan.Spec.Retirement.Backups = "edited" },
+		"minimum lowered": func(f *fixture) { f.withMinimum(0).advance(30 * time.Second); f.withMinimum(3) },
+		"node excluded":   func(f *fixture) { f.plan.Spec.Nodes.Except = []string{"cp-3"} },
+		"plan re-created": func(f *fixture) { f.plan.Status = v1alpha1.KMSRotationPlanStatus{} },
+		"etcd restored to before the plan": func(f *fixture) {
+			f.nodes["cp-2"].retire(3)
+			f.nodes["cp-3"].retire(3)
+			f.plan.Status, f.revision = v1alpha1.KMSRotationPlanStatus{}, 10
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newApprovedFixture(t)
+			f.nodes["cp-1"].retire(3)
+			reject(f)
+			f.evaluate()
+			for _, m := range f.nodes {
+				m.retire(3)
+			}
+			if got := f.advance(6 * time.Minute).SafeMinDecryptionVersion; got != 0 {
+				t.Errorf("safeMinDecryptionVersion = %d with a rejected retirement", got)
+			}
+			f.setRetirement(nil)
+			f.plan.Spec.Nodes.Except = nil
+			f.evaluate()
+			f.expectCondition(v1alpha1.ConditionMinimumSafe, isFalse, assess.ReasonAppliedWithoutApproval)
+			f.expectAdvice(v1alpha1.ActionPlanRetirement, v1alpha1.ActionRaiseMinDecryptionVersion)
+		})
+	}
+}
+
+// A rewrite cannot read objects whose version was removed.
+func TestScanWithRemovedVersionAdvisesRestore(t *testing.T) {
+	f := newRetiredFixture(t)
+	scan := f.scan()
+	restored := scan.Needs[0]
+	restored.KeyIDHash, restored.TransitVersion = keyHash("", 2), 2
+	scan.Needs = append(scan.Needs, restored)
+	f.submitScans(scan)
+	f.evaluate()
+	f.expectCondition(v1alpha1.ConditionMinimumSafe, isFalse, assess.ReasonOldVersionsInUse, "restore-versions")
+	f.expectPhase(v1alpha1.Degraded)
+}
+
+func TestBlockedVersionsAreRepairedFirst(t *testing.T) {
+	for name, addProblem := range map[string]func(*fixture){
+		"edited manifest": func(f *fixture) { f.plan.Spec.Retirement.Backups = "edited" },
+		"unexpected node": func(f *fixture) { f.addNode("cp-4").outsidePlan = true },
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newApprovedFixture(t)
+			addProblem(f)
+			f.minDecryptionVersion = 3
+			f.evaluate()
+			f.expectNext(v1alpha1.ActionLowerMinDecryptionVersion, v1alpha1.WaitingForRepair)
+		})
+	}
+}

@@ -152,7 +152,15 @@ func (s *scanValidator) checkOldVersions() (reason, message string) {
 	below := func(n retirement.ScanNeed) bool {
 		return n.TransitVersion < s.before && (s.providerNames[n.ProviderName] || s.known[n.KeyIDHash])
 	}
-	if live, resources := s.summarizeUsage(below, func(n retirement.ScanNeed) int64 { return n.Live }); len(live) > 0 {
+	countLive := func(n retirement.ScanNeed) int64 { return n.Live }
+	_, commonOldest := s.oldestVersionRange()
+	isRemoved := func(n retirement.ScanNeed) bool { return below(n) && n.TransitVersion < commonOldest }
+	if unreadable, _ := s.summarizeUsage(isRemoved, countLive); len(unreadable) > 0 {
+		return ReasonOldVersionsInUse, fmt.Sprintf("Objects use versions that a node can no longer decrypt: %s. Do not delete them. "+
+			"Run `bao-kms-provider restore-versions` on every node, rewrite the objects, and scan again with %s.",
+			formatList(unreadable), scanCommand)
+	}
+	if live, resources := s.summarizeUsage(below, countLive); len(live) > 0 {
 		return ReasonOldVersionsInUse,
 			fmt.Sprintf("Objects still use old versions: %s. Run `kubectl baokms rewrite %s`, wait ten minutes, and scan again with %s.",
 				formatList(live), strings.Join(resources, " "), scanCommand)
