@@ -37,12 +37,13 @@ selects the cluster that stores the plan, which can be a management cluster.
 
 The exit code is 4 if the versions cannot be retired or the timeout expires.`,
 		Example: `  # As root on a kubeadm control-plane node
-  bao-kms-manager retire --before 2 --backups CHG-1043 > plan.yaml
+  bao-kms-manager retire --before 2 --backups CHG-1043 > plan.yaml.new &&
+    mv plan.yaml.new plan.yaml
 
   # With the plan in a management cluster
   bao-kms-manager retire workload-a --context management --before 2 \
     --backups CHG-1043 --etcd https://etcd.workload-a:2379 \
-    --cacert ca.crt --cert client.crt --key client.key > plan.yaml`,
+    --cacert ca.crt --cert client.crt --key client.key > plan.yaml.new`,
 		Args: cobra.MaximumNArgs(1),
 	}
 	cluster := addKubectlFlags(cmd)

@@ -101,6 +101,11 @@ func (p *retirementPlanner) waitUntilScanCounts(ctx context.Context) (*v1alpha1.
 func (p *retirementPlanner) findReasonToWait(plan *v1alpha1.KMSRotationPlan) (string, error) {
 	status, minimum := plan.Status, plan.Status.EncryptionMinimum
 	switch {
+	case len(p.sources.afterRevisions) > 0 && !minimum.AllowsScan(p.before):
+		// Waiting would make a snapshot that already exists appear to postdate the settled minimum.
+		return "", p.newRejection("--after-revision was read before min_encryption_version=%d settled; "+
+			"wait until '%s status %s' advises generating the manifest, then read the revision and take a new snapshot",
+			p.before, p.app.commandName(), plan.Name)
 	case status.ObservedGeneration != plan.Generation || status.ValidUntil == nil || status.ValidUntil.Time.Before(time.Now()):
 		return "Waiting for the manager to update the plan's status. Check that it is running.", nil
 	case !meta.IsStatusConditionTrue(status.Conditions, v1alpha1.ConditionConverged):

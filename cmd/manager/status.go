@@ -42,6 +42,7 @@ type statusRun struct {
 	output    *string
 	condition string // empty if nothing is required
 	version   int32  // zero without --wait-for-version
+	minimum   int32  // zero without --require-minimum
 	timeout   time.Duration
 }
 
@@ -57,6 +58,9 @@ there are several. It is read-only and needs permission to get or list plans.
 Unlike kubectl wait, it rejects a status that has expired. Add --timeout to wait
 for the condition.
 
+--require-minimum requires MinimumSafe for a specific min_decryption_version.
+Use it in scripts, because the condition stays True after an earlier retirement.
+
 --wait-for-version waits until all nodes use that version or a later one, and
 the plan is Ready or meets --require. It exits with code 4 at the timeout, or
 earlier if the nodes have the version and the plan needs a manual step.`,
@@ -65,8 +69,8 @@ earlier if the nodes have the version and the plan needs a manual step.`,
   # Wait for a rotation, including the rewrite
   bao-kms-manager status --wait-for-version 3
 
-  # Fail unless min_decryption_version can be raised
-  bao-kms-manager status workload-a --require MinimumSafe
+  # Fail unless min_decryption_version can be raised to 3
+  bao-kms-manager status workload-a --require-minimum 3
 
   # Print every plan in a management cluster as JSON
   bao-kms-manager status --all -o json --context management`,
@@ -76,6 +80,7 @@ earlier if the nodes have the version and the plan needs a manual step.`,
 	flags := cmd.Flags()
 	flags.BoolVarP(&run.all, "all", "A", false, "print a table or JSON list even if there is only one plan")
 	flags.StringVar(&run.condition, "require", "", "fail unless this `condition`, such as Ready, is True and up to date")
+	flags.Int32Var(&run.minimum, "require-minimum", 0, "fail unless min_decryption_version can be raised to this `version`")
 	flags.Int32Var(&run.version, "wait-for-version", 0, "wait for the rotation to this Transit key `version`")
 	flags.DurationVar(&run.timeout, "timeout", 0, "maximum `duration` to wait (default 30m with --wait-for-version)")
 	cli.RegisterCompletion(cmd, "require", cobra.ShellCompDirectiveNoFileComp, planConditions...)
@@ -103,12 +108,19 @@ func (r *statusRun) completeOptions(cmd *cobra.Command, args []string) error {
 	if r.version > 0 && !isSet("require") {
 		r.condition = v1alpha1.ConditionReady
 	}
+	if r.minimum > 0 {
+		r.condition = v1alpha1.ConditionMinimumSafe
+	}
 	if r.version > 0 && !isSet("timeout") {
 		r.timeout = defaultRotationTimeout
 	}
 	switch {
 	case r.all && r.name != "":
 		return cli.UsageError("specify either NAME or --all")
+	case isSet("require") && isSet("require-minimum"):
+		return cli.UsageError("specify either --require or --require-minimum")
+	case isSet("require-minimum") && r.minimum < 2:
+		return cli.UsageError("--require-minimum must be at least 2")
 	case isSet("require") && !slices.Contains(planConditions, r.condition):
 		return cli.UsageError("--require must be one of: " + strings.Join(planConditions, ", "))
 	case isSet("wait-for-version") && r.version < 1:
@@ -116,7 +128,7 @@ func (r *statusRun) completeOptions(cmd *cobra.Command, args []string) error {
 	case r.timeout < 0:
 		return cli.UsageError("--timeout must not be negative")
 	case isSet("timeout") && r.condition == "":
-		return cli.UsageError("--timeout requires --require or --wait-for-version")
+		return cli.UsageError("--timeout requires --require, --require-minimum or --wait-for-version")
 	}
 	return nil
 }
@@ -187,6 +199,9 @@ func (r *statusRun) checkPlan(v view.View) error {
 		return fmt.Errorf("plan %s is stale, so %s is unknown", v.Name, r.condition)
 	case v.Status.ActiveTransitVersion < r.version:
 		return fmt.Errorf("the nodes of plan %s have not converged on version %d", v.Name, r.version)
+	case explanation == "" && v.Status.SafeMinDecryptionVersion < r.minimum:
+		return fmt.Errorf("the nodes of plan %s retain version %d; do not raise min_decryption_version to %d",
+			v.Name, v.Status.SafeMinDecryptionVersion, r.minimum)
 	case explanation == "":
 		return nil
 	case r.version > 0 && (waitingFor == v1alpha1.WaitingForOperator || waitingFor == v1alpha1.WaitingForRepair):

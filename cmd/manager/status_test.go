@@ -82,6 +82,8 @@ func TestStatusChecksAndWaits(t *testing.T) {
 	expired, outdated := ready, ready
 	expired.Status.ValidUntil = &metav1.Time{Time: time.Unix(1, 0)}
 	outdated.Generation++
+	retired := newPlan("a", 3, v1alpha1.WaitingForNothing, v1alpha1.ConditionMinimumSafe)
+	retired.Status.SafeMinDecryptionVersion = 2
 	for _, c := range []struct {
 		name    string
 		run     statusRun
@@ -97,6 +99,9 @@ func TestStatusChecksAndWaits(t *testing.T) {
 		{"unmet in one plan", check, states{{later, settling}}, cli.ExitCheckFailed, 0, view.ListKind},
 		{"expired", check, states{{expired}}, cli.ExitCheckFailed, 0, view.Kind},
 		{"outdated", check, states{{outdated}}, cli.ExitCheckFailed, 0, view.Kind},
+		{"safe minimum", statusRun{condition: v1alpha1.ConditionMinimumSafe, minimum: 2}, states{{retired}}, cli.ExitOK, 0, view.Kind},
+		{"only an earlier minimum is safe", statusRun{condition: v1alpha1.ConditionMinimumSafe, minimum: 3}, states{{retired}},
+			cli.ExitCheckFailed, 0, view.Kind},
 		{"no plans", check, states{{}}, cli.ExitRuntime, 0, ""},
 		{"condition after a manual step", wait, states{{manual}, {ready}}, cli.ExitOK, statusPollInterval, view.Kind},
 		{"rotation with restarts", rotation, states{{previous}, nil, {expired}, {settling}, {ready}},
@@ -128,6 +133,7 @@ func TestStatusChecksAndWaits(t *testing.T) {
 func TestStatusRejectsInvalidFlags(t *testing.T) {
 	for _, args := range []string{
 		"a --all", "--require=", "--require=Redy", "--wait-for-version=0", "--timeout=1m", "--require=Ready --timeout=-1s",
+		"--require-minimum=0", "--require-minimum=2 --require=Ready",
 	} {
 		if got := execute(t, nil, strings.Fields("status "+args)...); got.code != cli.ExitUsage {
 			t.Errorf("%s: exit code %d, stderr %q", args, got.code, got.stderr)

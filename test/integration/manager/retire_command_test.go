@@ -12,6 +12,7 @@ import (
 
 	"github.com/onsi/gomega"
 	"google.golang.org/grpc/codes"
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/yaml"
@@ -63,6 +64,16 @@ func (f *fleet) startWorkloadNode(t *testing.T, c *kmstest.Cluster, extraFields 
 	return n
 }
 
+// readRevision returns the current etcd revision of a node's cluster.
+func readRevision(t *testing.T, n *kmstest.Node) string {
+	t.Helper()
+	out, err := testenv.Kubectl(t, n.APIServer, framework.User{}).Run(t.Context(), "get", "--raw", "/api/v1/namespaces?limit=1")
+	kmstest.Must(t, err)
+	var list corev1.NamespaceList
+	kmstest.Must(t, yaml.Unmarshal([]byte(out), &list))
+	return list.ResourceVersion
+}
+
 func TestRetireFromManagementCluster(t *testing.T) {
 	t.Parallel()
 	f, c := newFleet(t), kmstest.NewCluster(t)
@@ -81,6 +92,7 @@ func TestRetireFromManagementCluster(t *testing.T) {
 	}
 
 	retire("--before", "2", "--timeout", "1s").requireExit(t, 4, "--timeout")
+	retire("--before", "2", "--after-revision", "1").requireExit(t, 4, "--after-revision was read before")
 	c.SetMinVersion("encryption", 2)
 	inMemory := f.startWorkloadNode(t, c, map[string]any{"state": map[string]any{"mode": "memory", "retiredBefore": 1}})
 	retire("--before", "2").requireExit(t, 4, assess.ReasonOldVersionsInUse)
@@ -91,6 +103,16 @@ func TestRetireFromManagementCluster(t *testing.T) {
 	poll.Until(t, "retire to wait for compaction", func() bool { return strings.Contains(run.stderr.String(), "compaction") })
 	kmstest.Must(t, c.Etcd.Compact(t.Context()))
 	run.requireExit(t, 0, f.nodeName(2))
+
+	// A snapshot does not contain the plan, so it needs a revision that dates it.
+	snapshot := filepath.Join(testenv.Dir(t), "snapshot.db")
+	revision := readRevision(t, onDisk)
+	kmstest.Must(t, c.Etcd.SaveSnapshot(t.Context(), snapshot))
+	fromSnapshot := []string{plan.Name, "--kubeconfig", kubectl.Kubeconfig(), "--etcd", snapshot, "--before", "2"}
+	startRetire(t, fromSnapshot...).requireExit(t, 4, "pass --after-revision")
+	startRetire(t, append(fromSnapshot, "--after-revision", "1000000")...).requireExit(t, 4, assess.ReasonScanTooOld)
+	startRetire(t, append(fromSnapshot, "--after-revision", revision)...).requireExit(t, 0, f.nodeName(2))
+
 	var generated v1alpha1.KMSRotationPlan
 	kmstest.Must(t, yaml.UnmarshalStrict(run.stdout.Bytes(), &generated))
 	if want := map[string]string{"owner": "no"}; !maps.Equal(generated.Annotations, want) {
@@ -117,6 +139,16 @@ func TestRetireFromManagementCluster(t *testing.T) {
 	f.waitForStatus(plan, func(g gomega.Gomega, s v1alpha1.KMSRotationPlanStatus) {
 		g.Expect(meta.IsStatusConditionTrue(s.Conditions, v1alpha1.ConditionMinimumSafe)).To(gomega.BeTrue(), "%v", s.Conditions)
 	})
+	for minimum, want := range map[string]int{"2": 0, "3": 4} {
+		status := exec.CommandContext(t.Context(), testenv.Binaries(t).Manager, "status", plan.Name,
+			"--kubeconfig", kubectl.Kubeconfig(), "--require-minimum", minimum)
+		if want == 0 {
+			status.Args = append(status.Args, "--timeout", "5m")
+		}
+		if out, _ := status.CombinedOutput(); status.ProcessState.ExitCode() != want {
+			t.Errorf("--require-minimum %s: %s, want exit code %d:\n%s", minimum, status.ProcessState, want, out)
+		}
+	}
 	c.SetMinVersion("decryption", 2)
 	c.AssertSecretsDecryptable(c.Nodes...)
 }

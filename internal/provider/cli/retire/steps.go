@@ -59,7 +59,7 @@ func (req Request) appliedSteps(c *output.Change) []output.Step {
 		{Text: "Back up the state directory, and apply the retirement on the other nodes, one node at a time"},
 		{Text: fmt.Sprintf("Raise min_decryption_version in OpenBao, to at most %[1]d, only after 'retire-versions "+
 			"--before-version %[1]d' without --apply reports nothing to do on every node, or "+
-			"'kubectl baokms status --require MinimumSafe' succeeds; data "+
+			"'kubectl baokms status --require-minimum %[1]d' succeeds; data "+
 			"encrypted with older versions, including backups, then becomes unreadable",
 			c.BeforeVersion)},
 	}
