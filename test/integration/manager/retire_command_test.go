@@ -94,7 +94,7 @@ func TestRetireFromManagementCluster(t *testing.T) {
 	retire("--before", "2", "--timeout", "1s").requireExit(t, 4, "--timeout")
 	retire("--before", "2", "--after-revision", "1").requireExit(t, 4, "--after-revision was read before")
 	c.SetMinVersion("encryption", 2)
-	inMemory := f.startWorkloadNode(t, c, map[string]any{"state": map[string]any{"mode": "memory", "retiredBefore": 1}})
+	inMemory := f.startWorkloadNode(t, c, map[string]any{"state.mode": "memory", "state.path": nil, "state.retiredBefore": 1})
 	retire("--before", "2").requireExit(t, 4, assess.ReasonOldVersionsInUse)
 	retire("--before", "3").requireExit(t, 4, "version 2")
 
