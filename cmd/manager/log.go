@@ -57,6 +57,9 @@ func renameStandardAttrs(groups []string, a slog.Attr) slog.Attr {
 		a.Key = "ts"
 	case slog.MessageKey:
 		a.Key = "message"
+	case "source":
+		// controller-runtime logs its event sources, which contain functions that JSON cannot encode.
+		a.Value = slog.StringValue(a.Value.String())
 	}
 	return a
 }
