@@ -85,7 +85,10 @@ func (d *demo) startManager(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	manager, err := framework.StartManager(ctx, framework.ManagerOptions{Kubeconfig: kubeconfig, Dir: d.path("manager")})
+	// The manager would exit if it lost its Lease while the demo restarts the only API server.
+	manager, err := framework.StartManager(ctx, framework.ManagerOptions{
+		Kubeconfig: kubeconfig, Dir: d.path("manager"), Args: []string{"--leader-elect=false"},
+	})
 	return d.trackServer("bao-kms-manager run", manager, err)
 }
 
