@@ -85,7 +85,7 @@ func (d *demo) startManager(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// A leader exits if an API server restart outlasts its lease, and no kubelet would restart it.
+	// The manager would exit if it lost its Lease while the demo restarts the only API server.
 	manager, err := framework.StartManager(ctx, framework.ManagerOptions{
 		Kubeconfig: kubeconfig, Dir: d.path("manager"), Args: []string{"--leader-elect=false"},
 	})
