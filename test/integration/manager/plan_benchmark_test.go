@@ -39,7 +39,9 @@ func BenchmarkPlanController(b *testing.B) {
 		}
 		fleets, plans = append(fleets, f), append(plans, f.createPlan(f.provider, nodesPerPlan, nil))
 	}
-	manager := testenv.Manager(b, framework.ManagerOptions{Kubeconfig: testenv.Kubectl(b, env.api, framework.User{}).Kubeconfig()})
+	manager := testenv.Manager(b, framework.ManagerOptions{
+		Kubeconfig: testenv.Kubectl(b, env.api, framework.User{}).Kubeconfig(), Args: []string{"--leader-elect=false"},
+	})
 	waitForVersion := func(want int32) {
 		for i, f := range fleets {
 			f.waitForStatus(plans[i], func(g gomega.Gomega, s v1alpha1.KMSRotationPlanStatus) {
