@@ -66,6 +66,7 @@ func newBenchmarkStatus(f *fleet, node string, version int) v1alpha1.KMSNodeRepo
 		IDHash: stateHash(slices.Index(f.nodeNames(nodesPerPlan), node)), ConfigurationHash: stateHash(0),
 		KeyIDHashes: keys, WriteKeyIDHashes: keys,
 	}
+	status.Report.Observations.Metadata.Seen.MinEncryptionVersion = version
 	var removed []int
 	for before := 2; before <= version; before++ {
 		removed = append(removed, before-1)

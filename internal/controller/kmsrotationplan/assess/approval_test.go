@@ -158,8 +158,8 @@ func TestApprovalSurvivesInterruptions(t *testing.T) {
 		"failed preflight": func(f *fixture) {
 			f.nodes["cp-1"].checks = map[string]report.Result{report.CheckRegistryMetadata: report.Fail}
 		},
-		"unexpected node": func(f *fixture) { f.addNode("cp-4").outsidePlan = true },
-		"manager outage":  func(f *fixture) { f.now = f.now.Add(time.Hour) },
+		"unexpected node":      func(f *fixture) { f.addNode("cp-4").outsidePlan = true },
+		"short manager outage": func(f *fixture) { f.now = f.now.Add(9 * time.Minute) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newApprovedFixture(t)

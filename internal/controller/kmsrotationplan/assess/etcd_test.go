@@ -154,3 +154,21 @@ func TestVersionsInUseAreNeverRetired(t *testing.T) {
 		t.Error("no generated scenario reached an approval")
 	}
 }
+
+// A restored status does not show whether the minimum was lowered after the backup.
+func TestRestoredStatusCannotAuthorizeRetirement(t *testing.T) {
+	f := newApprovedFixture(t)
+	backup := f.plan.Status.DeepCopy()
+	f.advance(time.Hour)
+	f.plan.Status = *backup
+	status := f.evaluate()
+	if status.Retirement.State != v1alpha1.ApprovalLapsed || status.EncryptionMinimum.AllowsScan(3) {
+		t.Errorf("got retirement %+v and minimum %+v, want a lapsed approval and a restarted timer",
+			status.Retirement, status.EncryptionMinimum)
+	}
+	f.advance(5 * time.Minute)
+	f.approve()
+	if next := f.plan.Status.Next; next.Action != v1alpha1.ActionApplyRetirement {
+		t.Errorf("next step = %+v, want to apply the new retirement", next)
+	}
+}

@@ -13,17 +13,20 @@ import (
 // which concerns min_decryption_version.
 
 // trackEncryptionMinimum returns the value of status.encryptionMinimum. Node outages do not affect
-// a settled minimum, because OpenBao keeps rejecting the old versions.
+// a settled minimum, because OpenBao keeps rejecting the old versions. An expired status restarts the
+// timer, because the minimum could have been lowered unobserved, or etcd could have been restored.
 func (e *evaluation) trackEncryptionMinimum() *v1alpha1.EncryptionMinimum {
 	previous := e.prev.EncryptionMinimum.DeepCopy()
-	if previous != nil && e.canEncryptBelow(previous.Version, report.NewTime(previous.Since.Time)) {
+	if previous != nil && (!e.isPreviousStatusValid() || e.canEncryptBelow(previous.Version, report.NewTime(previous.Since.Time))) {
 		previous = nil
 	}
 	version := e.commonMinEncryptionVersion()
 	isTiming := e.convergedSince != nil && version > 1
 	switch {
 	case previous != nil && previous.Settled && (!isTiming || version <= previous.Version):
-		e.updateScanBounds(previous)
+		if previous.Revision == 0 {
+			previous.Revision = e.planRevision() // the status write that recorded the settled minimum
+		}
 		return previous
 	case !isTiming:
 		return nil
@@ -35,18 +38,6 @@ func (e *evaluation) trackEncryptionMinimum() *v1alpha1.EncryptionMinimum {
 	m.ScanAfter = ceilSecond(m.Since.Add(e.settleTime))
 	m.Settled = !e.now.Before(m.ScanAfter.Time)
 	return m
-}
-
-// updateScanBounds sets the revision of a settled minimum to that of the status write that recorded
-// it. An expired status can mean that etcd was restored with data that earlier scans did not see,
-// so both bounds then start over.
-func (e *evaluation) updateScanBounds(m *v1alpha1.EncryptionMinimum) {
-	switch {
-	case !e.isPreviousStatusValid():
-		m.ScanAfter, m.Revision = floorSecond(e.now), 0
-	case m.Revision == 0:
-		m.Revision = e.planRevision()
-	}
 }
 
 // commonMinEncryptionVersion returns the lowest min_encryption_version that a node reports.
@@ -92,6 +83,14 @@ func oldVersionsWritable(e *evaluation) (reason, message string) {
 	}
 	return ReasonScanTooOld, fmt.Sprintf("The scans are outdated: min_encryption_version fell below %d, or a node or an API server "+
 		"used an older or a different key.", spec.BeforeVersion)
+}
+
+// observationInterrupted matches an unfinished retirement whose status expired.
+func observationInterrupted(e *evaluation) (reason, message string) {
+	if e.isPreviousStatusValid() || e.isAppliedOnAllNodes() {
+		return "", ""
+	}
+	return ReasonScanTooOld, "The plan's status expired because of a manager outage or an etcd restore, so the scans might be outdated."
 }
 
 // targetMinimum returns the min_decryption_version to which the requested or the most advanced

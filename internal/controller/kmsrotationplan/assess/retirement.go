@@ -19,7 +19,7 @@ var (
 	acceptanceRules = firstMatch(falseIf(wrongCluster), falseIf(keyRotated), falseIf(planChanged),
 		falseIf(minimumNotSettled), falseIf(invalidScans))
 	// lapseRules end an approval. The digest covers the scans, so they are not validated again.
-	lapseRules = firstMatch(falseIf(keyRotated), falseIf(planChanged), falseIf(oldVersionsWritable))
+	lapseRules = firstMatch(falseIf(keyRotated), falseIf(planChanged), falseIf(oldVersionsWritable), falseIf(observationInterrupted))
 )
 
 // CheckRetirement returns the reason and message with which the manager would reject or block

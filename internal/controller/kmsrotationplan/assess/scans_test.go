@@ -198,6 +198,7 @@ func TestEtcdRestoreInvalidatesScan(t *testing.T) {
 	f.submitScans(before)
 	f.advance(time.Minute)
 	f.expectCondition(v1alpha1.ConditionRetired, isFalse, assess.ReasonScanTooOld)
+	f.advance(5 * time.Minute)
 	f.approve()
 	f.expectApplyOn("cp-1")
 }
