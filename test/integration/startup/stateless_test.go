@@ -22,10 +22,11 @@ func TestInitPinsIdentity(t *testing.T) {
 		return exec.CommandContext(t.Context(), testenv.Binaries(t).Provider, args...).CombinedOutput()
 	}
 	dir := filepath.Join(testenv.Dir(t), "out")
-	if output, err := run(append(strings.Fields(`init --for systemd --address https://127.0.0.1:1 --instance-id my-instance
+	if output, err := run(append(strings.Fields(`init workload-a --auth-method jwt --address https://127.0.0.1:1 --instance-id my-instance
 		--transit-mount my-mount --transit-key my-key --provider-name my-provider --cluster-id my-cluster
 		--transit-mount-id my-mount-id --key-lineage-id my-lineage
-		--jwt-issuer https://issuer.example.net --jwt-audience openbao --jwt-subject node --dir`), dir)...); err != nil {
+		--jwt-issuer https://issuer.example.net --jwt-audience openbao --jwt-subject node --dir`),
+		dir, "--ca", testenv.CA(t).CertFile())...); err != nil {
 		t.Fatalf("init: %v\n%s", err, output)
 	}
 	path := filepath.Join(dir, "config.yaml")
