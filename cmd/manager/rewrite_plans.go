@@ -16,7 +16,7 @@ import (
 
 	"github.com/baokms/baokms/api/v1alpha1"
 	"github.com/baokms/baokms/internal/cli"
-	"github.com/baokms/baokms/internal/controller/kmsrotationplan/view"
+	"github.com/baokms/baokms/internal/planclient/view"
 	"github.com/baokms/baokms/internal/rewrite"
 )
 

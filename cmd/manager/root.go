@@ -4,7 +4,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/baokms/baokms/internal/cli"
-	"github.com/baokms/baokms/internal/controller/kmsrotationplan/view"
+	"github.com/baokms/baokms/internal/planclient/view"
 )
 
 const program = "bao-kms-manager"

@@ -13,7 +13,7 @@ import (
 
 	"github.com/baokms/baokms/api/v1alpha1"
 	"github.com/baokms/baokms/internal/cli"
-	"github.com/baokms/baokms/internal/controller/kmsrotationplan/view"
+	"github.com/baokms/baokms/internal/planclient/view"
 )
 
 const (

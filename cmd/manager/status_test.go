@@ -17,7 +17,7 @@ import (
 
 	"github.com/baokms/baokms/api/v1alpha1"
 	"github.com/baokms/baokms/internal/cli"
-	"github.com/baokms/baokms/internal/controller/kmsrotationplan/view"
+	"github.com/baokms/baokms/internal/planclient/view"
 )
 
 // scriptedReader returns one state for each List call and repeats the last. A nil state is an error.
