@@ -167,8 +167,6 @@ nav:
           - design/openbao-cluster.md
           - design/openbao-backups.md
           - design/openbao-seal.md
-          - design/openbao-on-kubernetes.md
-          - design/openbao-2.7.md
           - design/release.md
           - design/testing.md
           - design/official-tests.md

@@ -151,7 +151,7 @@ func (b *OpenBao) StepDown(ctx context.Context) error {
 }
 
 // RemovePeer removes b from the Raft configuration. The server keeps running, appears healthy and
-// serves stale reads. See sections 5 and 10 in docs/design/openbao-2.7.md.
+// serves stale reads. See "Stale reads" in docs/design/openbao.md.
 func (c *OpenBaoCluster) RemovePeer(ctx context.Context, b *OpenBao) error {
 	leader, err := c.Leader(ctx)
 	if err != nil {

@@ -18,7 +18,7 @@ import (
 )
 
 // A changed certificate causes one signal within 10 seconds, and an unchanged one causes none
-// (behavior 16 in docs/design/openbao-on-kubernetes.md).
+// (behavior 16 in docs/design/openbao-cluster.md).
 func TestReloader(t *testing.T) {
 	if os.Getenv("BAOKMS_TEST_SIGHUP") != "" {
 		hangups := make(chan os.Signal, 9)

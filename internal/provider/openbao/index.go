@@ -13,8 +13,8 @@ import (
 )
 
 // storageIndex is a parsed X-Vault-Index header, which identifies the storage state that a response
-// reflects. Logins and renewals return the active node's index even when sent to a standby
-// (docs/design/openbao-2.7.md, item 10).
+// reflects. Logins and renewals return the active node's index even when sent to a standby. See
+// "Stale reads" in docs/design/openbao.md.
 type storageIndex struct {
 	header, cluster string
 	value           uint64

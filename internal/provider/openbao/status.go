@@ -8,9 +8,8 @@ import (
 	"github.com/baokms/baokms/internal/provider/fault"
 )
 
-// statusFailure classifies a non-2xx response (see the observed server responses in
-// docs/design/openbao.md). OpenBao's error text is inspected only if the status code is ambiguous,
-// and is never included in the result.
+// statusFailure classifies a non-2xx response (docs/design/openbao.md). OpenBao's error text is
+// inspected only if the status code is ambiguous, and is never included in the result.
 func (info callInfo) statusFailure(status int, body []byte) *fault.Error {
 	cause, detail, nextStep := classifyStatus(info.op, status, body)
 	f := fault.New(cause, info.op.Description(), detail, nextStep)

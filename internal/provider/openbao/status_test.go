@@ -12,7 +12,7 @@ import (
 	"github.com/baokms/baokms/internal/provider/fault"
 )
 
-// The cases cover the observed server responses in docs/design/openbao.md, and errors from proxies.
+// The cases cover responses that were observed on OpenBao 2.6.2, and errors from proxies.
 func TestStatusFailures(t *testing.T) {
 	for _, c := range []struct {
 		name   string

@@ -14,7 +14,7 @@ import (
 )
 
 // TestOpenBaoClusterAsRoot tests the lifecycle of three OpenBaoClusters, starting from
-// docs/openbao.md. Behavior numbers in this package refer to docs/design/openbao-on-kubernetes.md.
+// docs/openbao.md. Behavior numbers in this package refer to docs/design/openbao-cluster.md.
 func TestOpenBaoClusterAsRoot(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t)

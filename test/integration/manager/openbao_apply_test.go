@@ -72,7 +72,7 @@ func newConfigMap(t *testing.T, entries ...string) *corev1.ConfigMap {
 	return m
 }
 
-// Behavior numbers refer to docs/design/openbao-on-kubernetes.md.
+// Behavior numbers refer to docs/design/openbao-cluster.md.
 func TestApplyWriter(t *testing.T) {
 	createUnowned := func(t *testing.T) {
 		unowned := &corev1.ConfigMap{

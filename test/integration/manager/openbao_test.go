@@ -29,7 +29,7 @@ import (
 
 // TestOpenBaoCluster covers the controller behavior that does not depend on OpenBao, and checks
 // that config/openbao grants exactly the permissions that the controller uses. Behavior numbers
-// refer to docs/design/openbao-on-kubernetes.md.
+// refer to docs/design/openbao-cluster.md.
 func TestOpenBaoCluster(t *testing.T) {
 	t.Parallel()
 	f := startClusterController(t)

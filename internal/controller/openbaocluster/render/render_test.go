@@ -43,7 +43,7 @@ func marshalYAML(t *testing.T, objects []Object) string {
 	return b.String()
 }
 
-// The golden files cover behaviors 7, 15 and 16 in docs/design/openbao-on-kubernetes.md.
+// The golden files cover behaviors 7, 15 and 16 in docs/design/openbao-cluster.md.
 func TestObjects(t *testing.T) {
 	initializing := newCluster("2.7.2")
 	initializing.Status.Initialized = false
@@ -64,7 +64,7 @@ func TestObjects(t *testing.T) {
 }
 
 // Initialization, scaling and a node's role do not affect the hash and therefore cause no restarts
-// (behavior 7 in docs/design/openbao-on-kubernetes.md).
+// (behavior 7 in docs/design/openbao-cluster.md).
 func TestRevisionChangesOnlyWithServerSettings(t *testing.T) {
 	hash := func(c *v1alpha1.OpenBaoCluster, desired DesiredState, i int) string {
 		sets := statefulSets(Objects(c, desired))
@@ -92,7 +92,7 @@ func TestRevisionChangesOnlyWithServerSettings(t *testing.T) {
 }
 
 // Selectors are independent of the spec and match the intended pods (behavior 8 in
-// docs/design/openbao-on-kubernetes.md).
+// docs/design/openbao-cluster.md).
 func TestSelectorsNeverChange(t *testing.T) {
 	one, other := newCluster("2.7.2"), newCluster("2.6.0")
 	other.Spec.Replicas, other.Spec.Metrics, other.Spec.Seal = 1, true, v1alpha1.Seal{HCL: "x"}
