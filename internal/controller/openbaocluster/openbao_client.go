@@ -2,7 +2,6 @@ package openbaocluster
 
 import (
 	"context"
-	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
@@ -18,6 +17,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/log"
 
+	"github.com/baokms/baokms/internal/baoclient"
 	"github.com/baokms/baokms/internal/controller/openbaocluster/certs"
 	"github.com/baokms/baokms/internal/controller/openbaocluster/render"
 )
@@ -99,14 +99,12 @@ func (rc *reconciliation) newClient(pod string, timeout time.Duration) (*api.Cli
 	if rc.tlsData == nil || !roots.AppendCertsFromPEM(rc.tlsData[certs.CA]) {
 		return nil, errors.New("no CA certificate is available to verify the OpenBao node")
 	}
-	return api.NewClient(&api.Config{
-		Address: fmt.Sprintf("https://%s:%d", render.PodHost(rc.cluster, pod), render.PortAPI),
-		// Following a redirect would send the credentials to an address that a node chose.
-		DisableRedirects: true, DisableEnvironment: true, Timeout: timeout,
-		HttpClient: &http.Client{Transport: &http.Transport{
-			DialContext: rc.dial, DisableKeepAlives: true, TLSHandshakeTimeout: requestTimeout,
-			TLSClientConfig: &tls.Config{RootCAs: roots, ServerName: render.ServerName(rc.cluster), MinVersion: tls.VersionTLS12},
-		}},
+	return baoclient.New(baoclient.Options{
+		Address:    fmt.Sprintf("https://%s:%d", render.PodHost(rc.cluster, pod), render.PortAPI),
+		RootCAs:    roots,
+		ServerName: render.ServerName(rc.cluster),
+		Dial:       rc.dial,
+		Timeout:    timeout,
 	})
 }
 
@@ -124,7 +122,7 @@ func (rc *reconciliation) newAuthenticatedClient(ctx context.Context, pod string
 	if err != nil {
 		return nil, err
 	}
-	return node.WithInlineAuth("auth/"+authMount+"/login", map[string]any{"role": authRole, "jwt": jwt})
+	return baoclient.WithInlineAuth(node, "auth/"+authMount+"/login", map[string]string{"role": authRole, "jwt": jwt})
 }
 
 // stepDown makes the leader give up leadership. sys/step-down does not support inline

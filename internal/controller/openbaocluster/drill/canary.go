@@ -8,6 +8,8 @@ import (
 
 	"github.com/openbao/openbao/api/v2"
 
+	"github.com/baokms/baokms/internal/baoclient"
+
 	"github.com/baokms/baokms/internal/controller/openbaocluster/render"
 )
 
@@ -56,7 +58,7 @@ func EncryptCanary(ctx context.Context, live *api.Client, clusterID string) (str
 }
 
 func verifyCanary(ctx context.Context, restored *api.Client, ciphertext, clusterID string) error {
-	client, err := restored.WithInlineAuth("auth/"+canaryName+"/login", map[string]any{"role_id": canaryName})
+	client, err := baoclient.WithInlineAuth(restored, "auth/"+canaryName+"/login", map[string]string{"role_id": canaryName})
 	if err != nil {
 		return err
 	}

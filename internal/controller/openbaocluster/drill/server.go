@@ -4,13 +4,14 @@ import (
 	"context"
 	"fmt"
 	"net"
-	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"time"
 
 	"github.com/openbao/openbao/api/v2"
+
+	"github.com/baokms/baokms/internal/baoclient"
 )
 
 const healthPollInterval = 200 * time.Millisecond
@@ -47,13 +48,7 @@ func startServer(o Options) (*server, error) {
 		return nil, err
 	}
 	dialer := &net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(clientIP)}}
-	client, err := api.NewClient(&api.Config{
-		Address:            "http://" + o.Address,
-		DisableEnvironment: true,
-		DisableRedirects:   true,
-		Timeout:            o.StepTimeout,
-		HttpClient:         &http.Client{Transport: &http.Transport{DialContext: dialer.DialContext}},
-	})
+	client, err := baoclient.New(baoclient.Options{Address: "http://" + o.Address, Dial: dialer.DialContext, Timeout: o.StepTimeout})
 	if err != nil {
 		return nil, err
 	}

@@ -2,15 +2,15 @@ package snapshot
 
 import (
 	"context"
-	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"net/http"
 	"os"
 	"strings"
 
 	"github.com/openbao/openbao/api/v2"
+
+	"github.com/baokms/baokms/internal/baoclient"
 )
 
 // Server describes how to connect and authenticate to OpenBao.
@@ -23,7 +23,8 @@ type Server struct {
 }
 
 // newLeaderClient returns an authenticated client for the leader, and the leader's health. A
-// standby's data may be stale.
+// standby's data may be stale, and it redirects snapshot requests. If the leader changes after the
+// lookup, such a request fails with baoclient.ErrRedirect and the Job is retried.
 func (s Server) newLeaderClient(ctx context.Context) (*api.Client, *api.HealthResponse, error) {
 	jwt, err := os.ReadFile(s.TokenFile)
 	if err != nil {
@@ -50,7 +51,8 @@ func (s Server) newLeaderClient(ctx context.Context) (*api.Client, *api.HealthRe
 	if !clusterIDPattern.MatchString(health.ClusterID) {
 		return nil, nil, fmt.Errorf("the leader reported the invalid cluster ID %q", health.ClusterID)
 	}
-	node, err = node.WithInlineAuth("auth/"+s.Mount+"/login", map[string]any{"role": s.Role, "jwt": strings.TrimSpace(string(jwt))})
+	node, err = baoclient.WithInlineAuth(node, "auth/"+s.Mount+"/login",
+		map[string]string{"role": s.Role, "jwt": strings.TrimSpace(string(jwt))})
 	return node, health, err
 }
 
@@ -59,8 +61,7 @@ func (s Server) newClient(address string) (*api.Client, error) {
 	if err := appendCAFile(roots, s.CAFile); err != nil {
 		return nil, err
 	}
-	transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots, ServerName: s.ServerName, MinVersion: tls.VersionTLS12}}
-	return api.NewClient(&api.Config{Address: address, DisableEnvironment: true, HttpClient: &http.Client{Transport: transport}})
+	return baoclient.New(baoclient.Options{Address: address, RootCAs: roots, ServerName: s.ServerName})
 }
 
 func appendCAFile(roots *x509.CertPool, path string) error {
