@@ -92,7 +92,7 @@ type Readiness struct {
 	// Ready is true if KMS Status is healthy and the provider accepts Encrypt requests.
 	Ready bool `json:"ready"`
 	// Reasons lists codes that explain why the provider is not ready. The first is reported to the
-	// API server. The list is never null. See docs/design/observability.md.
+	// API server. The list is never null. See docs/troubleshoot.md.
 	//
 	// +listType=atomic
 	Reasons []string `json:"reasons"`
@@ -118,7 +118,7 @@ type Key struct {
 // RotationState is the state of key rotation on a node.
 type RotationState string
 
-// Values of RotationState. See docs/design/observability.md.
+// Values of RotationState. See docs/operate.md.
 const (
 	RotationActive  RotationState = "active"  // nothing is pending
 	RotationPending RotationState = "pending" // a newer version is awaiting promotion

@@ -47,7 +47,7 @@ func (l *loggingFlags) setUpLogger(w io.Writer) *slog.Logger {
 }
 
 // renameStandardAttrs uses the provider's keys for the timestamp and the message. See
-// docs/design/observability.md.
+// docs/operate.md.
 func renameStandardAttrs(groups []string, a slog.Attr) slog.Attr {
 	if len(groups) > 0 {
 		return a

@@ -17,7 +17,7 @@ const socketPathLimit = 107
 // ProviderConfig customizes the files that WriteProviderConfig writes. The zero value is valid.
 type ProviderConfig struct {
 	// Fields sets configuration fields by dotted path, such as "status.probeInterval". A nil value
-	// removes the field. See docs/design/config-and-cli.md.
+	// removes the field. See docs/configuration.md.
 	Fields map[string]any
 	// Claims overrides JWT claims. See [Issuer.Mint].
 	Claims map[string]any

@@ -30,7 +30,7 @@ const (
 )
 
 // fetchJWT obtains a JWT with the OAuth 2.0 client credentials grant (RFC 6749, section 4.4;
-// auth.jwt.oauth2 in docs/design/config-and-cli.md). Errors never include free-form text from the
+// auth.jwt.oauth2 in docs/configuration.md). Errors never include free-form text from the
 // token endpoint.
 func fetchJWT(ctx context.Context, issuer *openbao.Failover, cfg *config.OAuth2, authFiles []File) (string, error) {
 	secret, err := authFiles[0].readText(opFetchJWT)

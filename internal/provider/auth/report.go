@@ -8,7 +8,7 @@ import (
 	"github.com/baokms/baokms/internal/provider/openbao"
 )
 
-// reportLogin logs a login and notifies the observer (docs/design/observability.md).
+// reportLogin logs a login and notifies the observer (docs/operate.md).
 func (s *Session) reportLogin(err error, recovery bool, duration time.Duration) {
 	operation := s.login.Method() + "_login"
 	status := s.logEvent("auth.login", operation, err, duration)

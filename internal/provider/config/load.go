@@ -10,7 +10,7 @@ import (
 // MaxSize is the maximum size of the configuration file, in bytes.
 const MaxSize = 128 << 10
 
-// Environment variables read by the provider (docs/design/config-and-cli.md). Overrides lists
+// Environment variables read by the provider (docs/configuration.md). Overrides lists
 // additional aliases. An empty variable is treated as unset.
 const (
 	EnvConfig         = "BAO_KMS_PROVIDER_CONFIG"

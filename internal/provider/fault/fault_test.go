@@ -15,7 +15,7 @@ import (
 )
 
 // The classes and codes are a public contract (docs/design/kms-service.md and
-// docs/design/observability.md). This test repeats them to catch accidental changes.
+// docs/troubleshoot.md). This test repeats them to catch accidental changes.
 func TestCauseClassesAndCodes(t *testing.T) {
 	want := map[Cause]struct {
 		class Class
@@ -113,7 +113,7 @@ func TestOutOfRangeCauseIsUnknown(t *testing.T) {
 	}
 }
 
-// The expected list is from docs/design/observability.md.
+// The expected list is from "Error classes" in docs/troubleshoot.md.
 func TestClasses(t *testing.T) {
 	want := strings.Fields(`openbao_unavailable openbao_tls_failed openbao_dns_failed openbao_connection_failed
 		openbao_sealed openbao_rate_limited auth_failed transit_key_missing transit_policy_denied key_id_unknown

@@ -3,7 +3,7 @@ package fault
 import "google.golang.org/grpc/codes"
 
 // Class is a stable failure category. It is the value of the error_class log attribute and of
-// metric labels (docs/design/observability.md).
+// metric labels (docs/troubleshoot.md).
 type Class string
 
 // The complete set of error classes.

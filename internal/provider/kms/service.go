@@ -55,7 +55,7 @@ type Options struct {
 	// Correlate starts debug correlation for an Encrypt or Decrypt request. uid is untrusted. The
 	// returned context is passed to Transit. The returned function provides log attributes and is
 	// called after the request, only if the request is logged. If correlation is disabled,
-	// Correlate returns ctx and nil. See docs/design/observability.md.
+	// Correlate returns ctx and nil. See docs/operate.md.
 	Correlate func(ctx context.Context, uid string) (context.Context, func() []slog.Attr)
 	Limits    ConcurrencyLimits
 	// PluginVersion is the binary's version, which is recorded in ciphertext annotations.

@@ -15,7 +15,7 @@ type Trace func(ctx context.Context) (context.Context, func() string)
 // Correlation links API server requests to OpenBao's audit log during an incident. While it is
 // active, request logs include the hash of the request uid, the OpenBao request ID, the incident ID
 // and the expiry time. Expiry uses the monotonic clock. A nil *Correlation is valid and disabled.
-// See docs/design/observability.md.
+// See docs/operate.md.
 type Correlation struct {
 	log         *slog.Logger
 	trace       Trace

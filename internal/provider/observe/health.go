@@ -11,7 +11,7 @@ import (
 	"github.com/baokms/baokms/internal/provider/status"
 )
 
-// readiness is the response body of /ready. See docs/design/observability.md.
+// readiness is the response body of /ready. See "Health" in docs/operate.md.
 type readiness struct {
 	// Status is "ready" or "not_ready".
 	Status string `json:"status"`

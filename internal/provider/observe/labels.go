@@ -13,7 +13,7 @@ const (
 	labelUnknown = string(fault.ClassUnknown)
 )
 
-// The valid error classes and reason codes. See docs/design/observability.md.
+// The valid error classes and reason codes. See docs/troubleshoot.md.
 var (
 	classes = setOf(fault.Classes()...)
 	reasons = setOf(status.Reasons()...)

@@ -130,9 +130,8 @@ func newOpenBaoMetrics(f factory) *OpenBaoMetrics {
 	return m
 }
 
-// RequestDone records a completed OpenBao request. operation is listed in
-// docs/design/observability.md, and status is "ok" or an error class. Other values are recorded as
-// "unknown".
+// RequestDone records a completed OpenBao request. operation is listed in docs/operate.md, and
+// status is "ok" or an error class. Other values are recorded as "unknown".
 func (m *OpenBaoMetrics) RequestDone(operation, status string, duration time.Duration) {
 	if !operations[operation] {
 		operation = labelUnknown

@@ -1,7 +1,6 @@
 package openbao
 
-// Operation is a request type and the value of the "operation" metric label
-// (docs/design/observability.md).
+// Operation is a request type and the value of the "operation" metric label (docs/operate.md).
 type Operation string
 
 // The complete set of operations reported to an Observer.

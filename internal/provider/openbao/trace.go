@@ -13,7 +13,7 @@ var requestIDPattern = regexp.MustCompile(`^[0-9A-Za-z-]{1,64}$`)
 type traceKey struct{}
 
 // WithTrace returns a context that records OpenBao request IDs for log correlation
-// (docs/design/observability.md). lastID returns the ID of the most recent successful response that
+// (docs/operate.md). lastID returns the ID of the most recent successful response that
 // had one, or "". The ID is untrusted, but is limited to 64 ASCII letters, digits and hyphens.
 func WithTrace(ctx context.Context) (_ context.Context, lastID func() string) {
 	trace := new(atomic.Pointer[string])

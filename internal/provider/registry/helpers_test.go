@@ -34,7 +34,7 @@ var scope = identity.Scope{
 
 var fingerprint = scope.Fingerprint("transit/prod", "kms-workload-a")
 
-// rules matches the defaults in docs/design/config-and-cli.md.
+// rules matches the defaults in docs/configuration.md.
 var rules = registry.Rules{StableObservations: 3, RejectRollback: true}
 
 // createdAt returns the creation time of a test key version in Unix seconds.

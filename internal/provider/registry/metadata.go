@@ -23,7 +23,7 @@ type Metadata struct {
 }
 
 // Reason codes for validation failures. They also appear in the node report and in metrics; see
-// docs/design/observability.md.
+// docs/troubleshoot.md.
 const (
 	// IdentityDrift means that a retained version is missing or has a different creation time.
 	IdentityDrift = "identity_drift"

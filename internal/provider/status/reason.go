@@ -10,7 +10,7 @@ import (
 )
 
 // Reason is a stable code that explains why the provider is unhealthy. Only the constants below are
-// ever published. See docs/design/observability.md.
+// ever published. See docs/troubleshoot.md.
 type Reason string
 
 // The reason codes.

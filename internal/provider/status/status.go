@@ -189,7 +189,7 @@ func (v *View) Evaluate(now time.Time) Health {
 	return health
 }
 
-// RotationState returns "active", "pending" or "unknown" (docs/design/observability.md).
+// RotationState returns "active", "pending" or "unknown" (docs/operate.md).
 func (v *View) RotationState() string {
 	switch r := v.facts.Registry; {
 	case r == nil:

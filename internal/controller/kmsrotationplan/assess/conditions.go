@@ -240,7 +240,7 @@ const (
 )
 
 // Codes in status.nodes[].reasons for an invalid report or an unreachable provider. All other codes
-// come from the provider; see docs/design/observability.md.
+// come from the provider; see docs/troubleshoot.md.
 const (
 	NodeReportMissing       = "report_missing"
 	NodeReportEmpty         = "report_empty"

@@ -110,7 +110,7 @@ func sanitizeKeyType(k *transit.Key) string {
 }
 
 // reasonMetadataReadFailed means that the key metadata could not be read. See
-// docs/design/observability.md.
+// docs/troubleshoot.md.
 const reasonMetadataReadFailed = "metadata_read_failed"
 
 // buildKeyReport builds the sections that describe the registry and the Transit key.

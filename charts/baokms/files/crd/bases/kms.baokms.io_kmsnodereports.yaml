@@ -434,7 +434,7 @@ spec:
                       reasons:
                         description: |-
                           Reasons lists codes that explain why the provider is not ready. The first is reported to the
-                          API server. The list is never null. See docs/design/observability.md.
+                          API server. The list is never null. See docs/troubleshoot.md.
                         items:
                           type: string
                         type: array
