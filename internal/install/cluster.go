@@ -22,7 +22,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
 
-	"github.com/baokms/baokms/internal/apiservermetrics"
+	"github.com/baokms/baokms/internal/apiserver/metrics"
 )
 
 const (
@@ -69,7 +69,7 @@ func (s *server) readState(ctx context.Context) (serverState, error) {
 			s.name, info.GitVersion, minVersion, manualGuide)
 	}
 	request := s.RESTClient().Get().AbsPath("/metrics").SetHeader("Accept", "text/plain")
-	for _, family := range apiservermetrics.Families {
+	for _, family := range metrics.Families {
 		request = request.Param("name[]", family)
 	}
 	response := request.Do(ctx)
@@ -77,11 +77,11 @@ func (s *server) readState(ctx context.Context) (serverState, error) {
 	if err != nil { // only Error decodes the server's message
 		return serverState{}, fmt.Errorf("reading /metrics: %w", response.Error())
 	}
-	metrics, err := apiservermetrics.Parse(bytes.NewReader(body))
+	snapshot, err := metrics.Parse(bytes.NewReader(body))
 	if err != nil {
 		return serverState{}, err
 	}
-	return serverState{name: s.name, checksum: strings.TrimPrefix(metrics.ConfigurationHash, "sha256:"), keyIDHashes: metrics.KeyIDHashes}, nil
+	return serverState{name: s.name, checksum: strings.TrimPrefix(snapshot.ConfigurationHash, "sha256:"), keyIDHashes: snapshot.KeyIDHashes}, nil
 }
 
 func (s *server) checkReady(ctx context.Context) error {

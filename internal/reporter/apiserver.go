@@ -12,7 +12,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/baokms/baokms/api/v1alpha1"
-	"github.com/baokms/baokms/internal/apiservermetrics"
+	"github.com/baokms/baokms/internal/apiserver/metrics"
 )
 
 // metricsTimeout limits one scrape, and therefore how long a scrape can delay the provider's
@@ -35,7 +35,7 @@ const (
 type apiServerScraper struct {
 	host   string
 	client *http.Client
-	writes apiservermetrics.WriteTracker
+	writes metrics.WriteTracker
 }
 
 func newAPIServerScraper(config *rest.Config) (*apiServerScraper, error) {
@@ -57,7 +57,7 @@ func (a *apiServerScraper) scrape(ctx context.Context) (*v1alpha1.APIServerRepor
 		return nil, &fetchFailure{reason, fmt.Sprintf(format, args...)}
 	}
 	// Kubernetes 1.37 and later return only the requested families.
-	query := url.Values{"name[]": apiservermetrics.Families}
+	query := url.Values{"name[]": metrics.Families}
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, a.host+"/metrics?"+query.Encode(), nil)
 	if err != nil {
 		return fail(metricsUnreachable, "%s is not a valid address; correct --api-server-metrics", a.host)
@@ -82,16 +82,16 @@ func (a *apiServerScraper) scrape(ctx context.Context) (*v1alpha1.APIServerRepor
 		return fail(metricsUnexpected, "%s returned HTTP status %d for /metrics; check that it is the API server on this node",
 			a.host, resp.StatusCode)
 	}
-	metrics, err := apiservermetrics.Parse(resp.Body)
+	snapshot, err := metrics.Parse(resp.Body)
 	if err != nil {
 		return fail(metricsUnexpected, "%s did not return valid API server metrics: %v", a.host, err)
 	}
-	plaintext := a.writes.Update(metrics)
+	plaintext := a.writes.Update(snapshot)
 	return &v1alpha1.APIServerReport{
-		IDHash:             metrics.IDHash,
-		ConfigurationHash:  metrics.ConfigurationHash,
-		KeyIDHashes:        metrics.KeyIDHashes,
-		WriteKeyIDHashes:   metrics.WriteKeyIDHashes,
+		IDHash:             snapshot.IDHash,
+		ConfigurationHash:  snapshot.ConfigurationHash,
+		KeyIDHashes:        snapshot.KeyIDHashes,
+		WriteKeyIDHashes:   snapshot.WriteKeyIDHashes,
 		PlaintextResources: plaintext[:min(len(plaintext), maxPlaintextResources)],
 	}, nil
 }

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/baokms/baokms/internal/apiservermetrics"
+	"github.com/baokms/baokms/internal/apiserver/metrics"
 )
 
 // ErrPlaintextWrites means that a rewrite stopped because the API server's EncryptionConfiguration
@@ -17,7 +17,7 @@ var ErrPlaintextWrites = errors.New("the API server writes plaintext, so a rewri
 // encryptionGuard follows the API server's write counters. They reveal how a resource is stored only
 // after a write, so the guard reads them again after the first writes of each resource.
 type encryptionGuard struct {
-	tracker apiservermetrics.WriteTracker
+	tracker metrics.WriteTracker
 	// plaintext lists the resources that the API server is known to write in plaintext.
 	plaintext []string
 	// checked is the last resource whose first writes were checked.
@@ -28,23 +28,23 @@ type encryptionGuard struct {
 // observed to write plaintext. It reports whether the API server has a KMS v2 provider. After an
 // error, nothing is enforced.
 func (r *Rewriter) EnforceEncryption(ctx context.Context) (hasProvider bool, err error) {
-	metrics, err := r.readEncryptionMetrics(ctx)
+	snapshot, err := r.readEncryptionMetrics(ctx)
 	if err != nil {
 		return false, err
 	}
 	r.guard = &encryptionGuard{}
-	r.guard.plaintext = r.guard.tracker.Update(metrics)
-	return len(metrics.KeyIDHashes) > 0, nil
+	r.guard.plaintext = r.guard.tracker.Update(snapshot)
+	return len(snapshot.KeyIDHashes) > 0, nil
 }
 
 // HasKey reports whether keyIDHash, in base64url, identifies the current key of one of the API
 // server's KMS v2 providers.
 func (r *Rewriter) HasKey(ctx context.Context, keyIDHash string) (bool, error) {
-	metrics, err := r.readEncryptionMetrics(ctx)
+	snapshot, err := r.readEncryptionMetrics(ctx)
 	if err != nil {
 		return false, err
 	}
-	return slices.Contains(metrics.KeyIDHashes, keyIDHash), nil
+	return slices.Contains(snapshot.KeyIDHashes, keyIDHash), nil
 }
 
 // hasUncheckedWrites reports whether the first writes of the current resource await checkEncryption.
@@ -62,13 +62,13 @@ func (r *Rewriter) checkEncryption(ctx context.Context) error {
 	}
 	resource := r.progress.Resource.String()
 	if r.hasUncheckedWrites() {
-		metrics, err := r.readEncryptionMetrics(ctx)
+		snapshot, err := r.readEncryptionMetrics(ctx)
 		if err != nil {
 			return err
 		}
-		r.guard.plaintext, r.guard.checked = r.guard.tracker.Update(metrics), resource
+		r.guard.plaintext, r.guard.checked = r.guard.tracker.Update(snapshot), resource
 		// Before the first write, plaintext without a resource name could be an intentional exclusion.
-		if slices.Contains(r.guard.plaintext, apiservermetrics.UnknownResource) {
+		if slices.Contains(r.guard.plaintext, metrics.UnknownResource) {
 			return ErrPlaintextWrites
 		}
 	}
@@ -78,18 +78,18 @@ func (r *Rewriter) checkEncryption(ctx context.Context) error {
 	return nil
 }
 
-func (r *Rewriter) readEncryptionMetrics(ctx context.Context) (*apiservermetrics.Snapshot, error) {
+func (r *Rewriter) readEncryptionMetrics(ctx context.Context) (*metrics.Snapshot, error) {
 	var body []byte
 	err := r.callWithRetry(ctx, func() (err error) {
-		body, err = newMetricsRequest(r.server.Discovery().RESTClient(), apiservermetrics.Families...).Do(ctx).Raw()
+		body, err = newMetricsRequest(r.server.Discovery().RESTClient(), metrics.Families...).Do(ctx).Raw()
 		return err
 	})
 	if err != nil {
 		return nil, fmt.Errorf("reading the API server's /metrics: %w", err)
 	}
-	metrics, err := apiservermetrics.Parse(bytes.NewReader(body))
+	snapshot, err := metrics.Parse(bytes.NewReader(body))
 	if err != nil {
 		return nil, fmt.Errorf("parsing the API server's /metrics: %w", err)
 	}
-	return metrics, nil
+	return snapshot, nil
 }

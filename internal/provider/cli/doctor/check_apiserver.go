@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/baokms/baokms/api/report"
-	"github.com/baokms/baokms/internal/apiservermetrics"
+	"github.com/baokms/baokms/internal/apiserver/metrics"
 	"github.com/baokms/baokms/internal/identity"
 	"github.com/baokms/baokms/internal/provider/cli/output"
 )
@@ -61,36 +61,36 @@ func checkAPIServerWrites(ctx context.Context, e *checkEnv) output.Check {
 			metricsAdvice+" on standard input with --api-server-metrics -")
 	}
 	defer in.Close()
-	metrics, err := apiservermetrics.Parse(in)
+	snapshot, err := metrics.Parse(in)
 	if err != nil { // Omit the error, which may quote the input.
 		return newFailure(reasonMetricsUnreadable, "the API server metrics are empty, truncated or malformed", metricsAdvice)
 	}
-	return e.diagnoseWrites(ctx, metrics)
+	return e.diagnoseWrites(ctx, snapshot)
 }
 
-func (e *checkEnv) diagnoseWrites(ctx context.Context, metrics *apiservermetrics.Snapshot) output.Check {
-	plaintext := strings.Join(metrics.PlaintextResources(), ", ")
+func (e *checkEnv) diagnoseWrites(ctx context.Context, snapshot *metrics.Snapshot) output.Check {
+	plaintext := strings.Join(snapshot.PlaintextResources(), ", ")
 	// Counters survive a reload. Only the loaded file shows whether plaintext writes have ended.
-	isFileLoaded := e.encryption != nil && e.encryption.hash == metrics.ConfigurationHash
+	isFileLoaded := e.encryption != nil && e.encryption.hash == snapshot.ConfigurationHash
 	isIdentityFirst := isFileLoaded && checkEncryptionIdentity(ctx, e).Reason == reasonIdentityFirst
 	switch {
-	case !slices.ContainsFunc(metrics.KeyIDHashes, e.isOwnKey):
+	case !slices.ContainsFunc(snapshot.KeyIDHashes, e.isOwnKey):
 		return newFailure(reasonProviderUnused, "the API server's metrics show no key from this provider", unusedAdvice)
-	case plaintext != "" && (!metrics.HasReloaded() || isIdentityFirst):
+	case plaintext != "" && (!snapshot.HasReloaded() || isIdentityFirst):
 		return newFailure(reasonPlaintextWrites, "the API server writes plaintext: "+plaintext,
 			"list the kms provider first in the EncryptionConfiguration, then rewrite the objects")
-	case e.encryption != nil && metrics.ConfigurationHash != "" && !isFileLoaded:
+	case e.encryption != nil && snapshot.ConfigurationHash != "" && !isFileLoaded:
 		return newFailure(reasonConfigNotLoaded, "the API server has loaded a different EncryptionConfiguration",
 			"allow a minute for an automatic reload; otherwise check --encryption-provider-config and the kube-apiserver log")
 	case plaintext != "" && !isFileLoaded:
 		return newWarning(reasonPlaintextWrites,
 			"the API server wrote plaintext either before or after its last configuration reload: "+plaintext,
 			"also pass --encryption-config; before Kubernetes 1.34, restart kube-apiserver to reset its counters")
-	case !slices.ContainsFunc(metrics.WriteKeyIDHashes, e.isOwnKey):
+	case !slices.ContainsFunc(snapshot.WriteKeyIDHashes, e.isOwnKey):
 		return newWarning(reasonNoEncryptedWrites,
 			"the API server has not encrypted an object with this provider since it loaded its configuration",
 			"create or update a Secret through this API server, then run this command again with new metrics")
-	case metrics.HasUnattributedPlaintext():
+	case snapshot.HasUnattributedPlaintext():
 		return newSkip("unknown: the API server has made both encrypted and plaintext writes, and does not count them by resource")
 	}
 	return newPass("the API server has encrypted objects with this provider since it loaded its configuration")

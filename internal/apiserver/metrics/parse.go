@@ -1,9 +1,9 @@
-// Package apiservermetrics derives a kube-apiserver's encryption state from its Prometheus metrics,
+// Package metrics derives a kube-apiserver's encryption state from its Prometheus metrics,
 // for the node reporter and the doctor command. It does not depend on a Kubernetes client.
 //
 // Timestamps in the metrics come from the API server's clock and are compared only with each other.
 // See docs/design/observability.md.
-package apiservermetrics
+package metrics
 
 import (
 	"bufio"

@@ -1,4 +1,4 @@
-package apiservermetrics
+package metrics
 
 import (
 	"fmt"
