@@ -16,12 +16,12 @@ func (rc *reconciliation) reconcileAutopilot(ctx context.Context) error {
 		return nil
 	}
 	if rc.observed.raft == nil {
-		if rc.observeRaft(ctx); rc.observed.raft == nil {
+		if rc.observed = rc.connector().observeRaft(ctx, rc.observed.workloadState); rc.observed.raft == nil {
 			rc.requeueSoon()
 			return nil
 		}
 	}
-	leader, err := rc.newAuthenticatedClient(ctx, rc.observed.raft.Leader)
+	leader, err := rc.connector().newLeaderClient(ctx, rc.observed)
 	if err != nil {
 		return err
 	}

@@ -396,7 +396,7 @@ func TestCABackupOverwritesOnlyProvisionalSecret(t *testing.T) {
 
 			f.expectCASecret(c.want)
 			f.expectRunningJobs(c.snapshots)
-			leader, err := f.newClient("bao-0", time.Minute)
+			leader, err := f.connector().newClient("bao-0", time.Minute)
 			f.must(err)
 			if backup, err := readCABackup(t.Context(), leader); err != nil || string(backup.Secret[certs.Cert]) != c.want {
 				t.Errorf("OpenBao contains %q (error: %v), want the %s CA", backup.Secret, err, c.want)

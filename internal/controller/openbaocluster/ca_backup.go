@@ -113,7 +113,7 @@ func (rc *reconciliation) restoreCA(ctx context.Context, pod string) error {
 	if err != nil || secret.Annotations[annotationCAClusterID] == c.Spec.Init.Restore.ClusterID {
 		return err
 	}
-	node, err := rc.newAuthenticatedClient(ctx, pod)
+	node, err := rc.connector().newAuthenticatedClient(ctx, rc.observed, pod)
 	if err != nil {
 		return err
 	}

@@ -29,7 +29,24 @@ const (
 	annotationCertificate = "kms.baokms.io/certificate"
 )
 
-// reconcileTLS issues or validates the serving certificate, loads rc.tlsData, sets the TLSReady
+// tlsState is the serving certificate that the nodes use.
+type tlsState struct {
+	// data is the data of the certificate's Secret, or nil if none is usable.
+	data map[string][]byte
+	// fallbackSecret names the Secret that new pods mount while the one in the spec is unusable.
+	fallbackSecret string
+}
+
+// withEffectiveSecret returns c, or a copy that refers to the fallback Secret if one is in use.
+func (t tlsState) withEffectiveSecret(c *v1alpha1.OpenBaoCluster) *v1alpha1.OpenBaoCluster {
+	if t.fallbackSecret != "" {
+		c = c.DeepCopy()
+		c.Spec.TLS = v1alpha1.TLS{Mode: v1alpha1.TLSSecret, SecretName: t.fallbackSecret}
+	}
+	return c
+}
+
+// reconcileTLS issues or validates the serving certificate, loads rc.tls.data, sets the TLSReady
 // condition and notifies running pods of a new certificate.
 func (rc *reconciliation) reconcileTLS(ctx context.Context) error {
 	var err error
@@ -41,10 +58,10 @@ func (rc *reconciliation) reconcileTLS(ctx context.Context) error {
 	if err == nil {
 		err = rc.loadPreviousTLSSecrets(ctx)
 	}
-	if err != nil || rc.tlsData == nil {
+	if err != nil || rc.tls.data == nil {
 		return err
 	}
-	hash := fmt.Sprintf("%x", sha256.Sum256(rc.tlsData[certs.Cert]))[:16]
+	hash := fmt.Sprintf("%x", sha256.Sum256(rc.tls.data[certs.Cert]))[:16]
 	for _, pod := range rc.observed.pods {
 		if !isPodReady(pod) || pod.Annotations[annotationCertificate] == hash {
 			continue
@@ -64,14 +81,14 @@ func (rc *reconciliation) loadPreviousTLSSecrets(ctx context.Context) error {
 		return nil
 	}
 	name, current := render.TLSSecretName(rc.cluster), render.MountedTLSSecret(rc.observed.voters.Spec.Template.Spec)
-	if notAfter, _ := certs.ValidateServing(rc.tlsData, render.ServerName(rc.cluster), rc.now()); current != name && notAfter.IsZero() {
+	if notAfter, _ := certs.ValidateServing(rc.tls.data, render.ServerName(rc.cluster), rc.now()); current != name && notAfter.IsZero() {
 		old, err := rc.getSecret(ctx, current)
 		if err != nil {
 			return client.IgnoreNotFound(err)
 		}
-		rc.tlsData, rc.fallbackTLSSecret, name = old.Data, current, current
+		rc.tls.data, rc.tls.fallbackSecret, name = old.Data, current, current
 	}
-	if rc.tlsData == nil {
+	if rc.tls.data == nil {
 		return nil
 	}
 	for _, pod := range rc.observed.pods {
@@ -80,19 +97,10 @@ func (rc *reconciliation) loadPreviousTLSSecrets(ctx context.Context) error {
 			if client.IgnoreNotFound(err) != nil {
 				return err
 			}
-			rc.tlsData[certs.CA] = certs.JoinPEM(rc.tlsData[certs.CA], old.Data[certs.CA])
+			rc.tls.data[certs.CA] = certs.JoinPEM(rc.tls.data[certs.CA], old.Data[certs.CA])
 		}
 	}
 	return nil
-}
-
-// withEffectiveTLS returns c, or a copy that refers to the fallback Secret if one is in use.
-func (rc *reconciliation) withEffectiveTLS(c *v1alpha1.OpenBaoCluster) *v1alpha1.OpenBaoCluster {
-	if rc.fallbackTLSSecret != "" {
-		c = c.DeepCopy()
-		c.Spec.TLS = v1alpha1.TLS{Mode: v1alpha1.TLSSecret, SecretName: rc.fallbackTLSSecret}
-	}
-	return c
 }
 
 // reconcileExternalCertificate validates and loads the TLS Secret without modifying it.
@@ -112,11 +120,11 @@ func (rc *reconciliation) reconcileExternalCertificate(ctx context.Context) erro
 		// A running node keeps its loaded certificate, but a restarted node would exit.
 		rc.markFalse(v1alpha1.ConditionTLSReady, reasonSecretInvalid, "Secret %s is invalid: %s. Fix it before any pod restarts.", name, err)
 		if rc.observed.voters != nil || !notAfter.IsZero() {
-			rc.tlsData = secret.Data
+			rc.tls.data = secret.Data
 		}
 		return nil
 	}
-	rc.tlsData = secret.Data
+	rc.tls.data = secret.Data
 	rc.markTrue(v1alpha1.ConditionTLSReady, reasonCertificateValid,
 		"The certificate in Secret %s is valid until %s.", name, notAfter.UTC().Format(time.RFC3339))
 	return nil
@@ -139,7 +147,7 @@ func (rc *reconciliation) reconcileManagedCertificate(ctx context.Context) error
 		err = errors.New("the CA that clients trust is missing") // Generating a new CA would lock them out.
 	}
 	if err != nil {
-		rc.tlsData = serving.Data // Running nodes still serve this certificate.
+		rc.tls.data = serving.Data // Running nodes still serve this certificate.
 		rc.markFalse(v1alpha1.ConditionTLSReady, reasonSecretInvalid,
 			"Secret %s is invalid: %s. Restore it, or delete both it and Secret %s to generate a new "+
 				"CA, which you must then distribute to all clients.", caSecret.Name, err, serving.Name)
@@ -152,10 +160,10 @@ func (rc *reconciliation) reconcileManagedCertificate(ctx context.Context) error
 	if err := rc.applySecret(ctx, caSecret.Name, corev1.SecretTypeTLS, content, annotations); err != nil {
 		return err
 	}
-	if rc.tlsData, err = certs.EnsureServing(serving.Data, content, render.ServerNames(rc.cluster), rc.now()); err != nil {
+	if rc.tls.data, err = certs.EnsureServing(serving.Data, content, render.ServerNames(rc.cluster), rc.now()); err != nil {
 		return err
 	}
-	if err := rc.applySecret(ctx, serving.Name, corev1.SecretTypeTLS, rc.tlsData, nil); err != nil {
+	if err := rc.applySecret(ctx, serving.Name, corev1.SecretTypeTLS, rc.tls.data, nil); err != nil {
 		return err
 	}
 	switch next := certs.NextCAPublishedAt(content); {

@@ -64,7 +64,7 @@ func TestInvalidManagedCAIsReported(t *testing.T) {
 				t.Fatal(err)
 			}
 			rc.expectCondition(t, v1alpha1.ConditionTLSReady, metav1.ConditionFalse, reasonSecretInvalid, "bao-ca", test.wantDetail)
-			if len(rc.tlsData[certs.CA]) == 0 {
+			if len(rc.tls.data[certs.CA]) == 0 {
 				t.Error("the CA of the running nodes is no longer trusted")
 			}
 		})
@@ -108,12 +108,12 @@ func TestExpiringCertificateRemainsUsable(t *testing.T) {
 	c.Spec.TLS = v1alpha1.TLS{Mode: v1alpha1.TLSSecret, SecretName: "external"}
 	rc := newTestReconciliation(t, c, &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Name: "external"}, Data: external})
 	for after, wantUsable := range map[time.Duration]bool{83 * 24 * time.Hour: true, 91 * 24 * time.Hour: false} {
-		rc.tlsData, rc.now = nil, func() time.Time { return time.Now().Add(after) }
+		rc.tls.data, rc.now = nil, func() time.Time { return time.Now().Add(after) }
 		if err := rc.reconcileTLS(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		rc.expectCondition(t, v1alpha1.ConditionTLSReady, metav1.ConditionFalse, reasonSecretInvalid)
-		if usable := rc.tlsData != nil; usable != wantUsable {
+		if usable := rc.tls.data != nil; usable != wantUsable {
 			t.Errorf("after %s: certificate usable = %t, want %t", after, usable, wantUsable)
 		}
 	}
@@ -142,7 +142,7 @@ func TestSwitchTLSSecret(t *testing.T) {
 			if err := rc.reconcileWorkloads(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			if err := rc.observe(t.Context()); err != nil {
+			if err := rc.refreshWorkloads(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 			rc.observed.pods = map[string]*corev1.Pod{"bao-0": {Spec: rc.observed.voters.Spec.Template.Spec}}
@@ -150,13 +150,13 @@ func TestSwitchTLSSecret(t *testing.T) {
 			if err := rc.reconcileTLS(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			if !strings.Contains(string(rc.tlsData[certs.CA]), string(old[certs.CA])) {
+			if !strings.Contains(string(rc.tls.data[certs.CA]), string(old[certs.CA])) {
 				t.Error("the CA of the running nodes is no longer trusted")
 			}
 			if err := rc.reconcileWorkloads(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			if err := rc.observe(t.Context()); err != nil {
+			if err := rc.refreshWorkloads(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 			for _, v := range rc.observed.voters.Spec.Template.Spec.Volumes {
@@ -254,7 +254,7 @@ func TestPreviousTLSSecretRemainsTrusted(t *testing.T) {
 			if err := step(rc, t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			if !bytes.Contains(rc.tlsData[certs.CA], external[certs.CA]) {
+			if !bytes.Contains(rc.tls.data[certs.CA], external[certs.CA]) {
 				t.Error("the CA of the previous Secret is not trusted")
 			}
 		})
@@ -279,7 +279,7 @@ func TestSwitchToTLSSecretWithoutFinalNewline(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, data := range secrets {
-		data[certs.CA] = rc.tlsData[certs.CA]
+		data[certs.CA] = rc.tls.data[certs.CA]
 		if _, err := certs.ValidateServing(data, "bao.keys.svc", time.Now()); err != nil {
 			t.Errorf("the controller does not trust Secret %s: %v", name, err)
 		}
@@ -297,7 +297,7 @@ func TestRotateRestoredCAWithoutFinalNewline(t *testing.T) {
 	if err := rc.reconcileTLS(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := certs.ValidateServing(rc.tlsData, "bao.keys.svc", time.Now()); err != nil {
+	if _, err := certs.ValidateServing(rc.tls.data, "bao.keys.svc", time.Now()); err != nil {
 		t.Errorf("the bundle for clients is unusable: %v", err)
 	}
 }

@@ -11,27 +11,33 @@ import (
 	"github.com/baokms/baokms/internal/identity"
 )
 
-// detectCircularDependency returns the sorted names of the Nodes in this Kubernetes cluster whose
-// provider uses this OpenBao. known is false if the KMSNodeReports cannot be read, which must not
-// block reconciliation.
-func (rc *reconciliation) detectCircularDependency(ctx context.Context) (nodes []string, known bool) {
+// dependentNodes lists the Nodes in this Kubernetes cluster whose provider uses this OpenBao.
+type dependentNodes struct {
+	names []string // sorted
+	// known is false if the KMSNodeReports cannot be read, which must not block reconciliation.
+	known bool
+}
+
+// detectCircularDependency finds the dependent Nodes in the cached KMSNodeReports.
+func (rc *reconciliation) detectCircularDependency(ctx context.Context) dependentNodes {
 	informer, err := rc.reports.GetInformer(ctx, &v1alpha1.KMSNodeReport{}, cache.BlockUntilSynced(false))
 	if meta.IsNoMatchError(err) { // The optional node reporters are not installed.
-		return nil, true
+		return dependentNodes{known: true}
 	}
 	if err != nil || !informer.HasSynced() {
-		return nil, false
+		return dependentNodes{}
 	}
 	reports := &v1alpha1.KMSNodeReportList{}
 	if err := rc.reports.List(ctx, reports); err != nil {
-		return nil, false
+		return dependentNodes{}
 	}
 	clusterIDHash := identity.Hash(rc.cluster.Status.ClusterID)
+	var nodes []string
 	for _, r := range reports.Items {
 		if r.Status.Report != nil && r.Status.Report.OpenBaoClusterIDHash == clusterIDHash && r.IsOwnedByNode() {
 			nodes = append(nodes, r.Spec.NodeName)
 		}
 	}
 	slices.Sort(nodes)
-	return slices.Compact(nodes), true
+	return dependentNodes{names: slices.Compact(nodes), known: true}
 }

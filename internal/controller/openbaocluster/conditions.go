@@ -163,13 +163,13 @@ func (rc *reconciliation) setDegradedCondition(worst metav1.Condition, reconcile
 		rc.markTrue(v1alpha1.ConditionDegraded, reasonUpgradeBlocked, "%s.", capitalize(rc.upgradeBlocked.Error()))
 	case stalled != nil:
 		rc.markStalled(stalled)
-	case len(rc.observed.dependentNodes) > 0:
+	case len(rc.dependents.names) > 0:
 		rc.markTrue(v1alpha1.ConditionDegraded, reasonCircularDependency,
 			"This OpenBao stores the KMS keys of the Kubernetes cluster that hosts it: the provider on %s uses "+
 				"it. After a full outage, neither could start without the other. Move this OpenBao to another "+
 				"cluster, or configure the provider to use a different OpenBao.",
-			strings.Join(rc.observed.dependentNodes, ", "))
-	case !rc.observed.dependentNodesKnown && previous.Reason == reasonCircularDependency:
+			strings.Join(rc.dependents.names, ", "))
+	case !rc.dependents.known && previous.Reason == reasonCircularDependency:
 		// Keep the warning until the node reports can be read again.
 		rc.markTrue(v1alpha1.ConditionDegraded, previous.Reason, "%s", previous.Message)
 	default:
@@ -189,7 +189,7 @@ func (rc *reconciliation) setReadyCondition(worst metav1.Condition, reconcileErr
 	case worst.Type != "":
 		rc.markFalse(v1alpha1.ConditionReady, worst.Reason, "%s", worst.Message)
 		// Back off, because a long-lasting problem probably needs an external fix.
-		notReadyFor := rc.now().Sub(rc.lastProgressTime(findCondition(c.Status.Conditions, v1alpha1.ConditionReady)))
+		notReadyFor := rc.now().Sub(rc.observed.lastProgressTime(findCondition(c.Status.Conditions, v1alpha1.ConditionReady)))
 		rc.requeueAfter = max(pollInterval, min(notReadyFor/10, resyncInterval/2))
 	case rc.writer.Changed || rc.observed.voters != nil && !isStatusCurrent(rc.observed.voters):
 		rc.requeueSoon()

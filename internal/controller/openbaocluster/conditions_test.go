@@ -47,7 +47,7 @@ func TestFormatErrorRemovesLocalAddress(t *testing.T) {
 
 // A paused cluster has no step message, so the condition needs a default one.
 func TestRaftStatusOfPausedClusterWithoutLeader(t *testing.T) {
-	rc := &reconciliation{cluster: &v1alpha1.OpenBaoCluster{}, tlsData: map[string][]byte{}}
+	rc := &reconciliation{cluster: &v1alpha1.OpenBaoCluster{}, tls: tlsState{data: map[string][]byte{}}}
 	rc.setRaftStatus(decide.Step{Converged: true})
 	rc.expectCondition(t, v1alpha1.ConditionRaftHealthy, metav1.ConditionUnknown, reasonNoLeader, "Raft")
 }
@@ -69,7 +69,7 @@ func TestAvailableConditionExplainsUnreadyPods(t *testing.T) {
 			ObjectMeta: metav1.ObjectMeta{Name: "bao-0", CreationTimestamp: createdAt},
 			Status:     corev1.PodStatus{Phase: c.phase},
 		}}
-		rc.observeRaft(t.Context())
+		rc.observed = rc.connector().observeRaft(t.Context(), rc.observed.workloadState)
 		rc.setRaftStatus(decide.Step{Converged: true})
 		rc.expectCondition(t, v1alpha1.ConditionAvailable, metav1.ConditionFalse, reasonNoLeader, "bao-0", c.wantDetail)
 	}
@@ -104,10 +104,13 @@ func TestNotReadyWhileChangeIsPending(t *testing.T) {
 }
 
 func TestPausedClusterReportsHealthyRaft(t *testing.T) {
-	rc := newUpgradeReconciliation(v1alpha1.RollingUpdate, "2.7.2", "old")
-	rc.Reconciler = newTestReconciliation(t, &v1alpha1.OpenBaoCluster{}).Reconciler
+	rc := newDeployedReconciliation(t)
 	rc.stubToken()
-	rc.stubOpenBao(t, func(string) string { return "{}" })
+	rc.serveOpenBao(t, respondWith(`{"initialized":true,"cluster_id":"original","data":{"leader":"bao-0",
+		"servers":{"bao-0":{"healthy":true},"bao-1":{"healthy":true},"bao-2":{"healthy":true}}}}`))
+	if err := rc.client.Create(t.Context(), &corev1.Secret{ObjectMeta: namedMeta("bao-tls"), Data: rc.tls.data}); err != nil {
+		t.Fatal(err)
+	}
 	if err := rc.reconcilePaused(t.Context()); err != nil {
 		t.Fatal(err)
 	}

@@ -62,7 +62,8 @@ func (rc *reconciliation) reconcileDelete(ctx context.Context) (bool, error) {
 				"or annotate it with %s=%s to destroy them.", annotationConfirmDeletion, rc.cluster.Name)
 		return false, nil
 	}
-	if err := rc.observe(ctx); err != nil {
+	observed, err := rc.observe(ctx)
+	if err != nil {
 		return true, err
 	}
 	for _, name := range []string{render.VotersName(rc.cluster), render.ReadReplicasName(rc.cluster)} {
@@ -70,10 +71,10 @@ func (rc *reconciliation) reconcileDelete(ctx context.Context) (bool, error) {
 			return true, err
 		}
 	}
-	if len(rc.observed.pods) > 0 {
+	if len(observed.pods) > 0 {
 		return true, nil
 	}
-	for _, pvc := range rc.observed.pvcs {
+	for _, pvc := range observed.pvcs {
 		if err := rc.deleteVolume(ctx, pvc); err != nil {
 			return true, err
 		}

@@ -41,8 +41,8 @@ func (rc *reconciliation) expectCondition(
 // serveOpenBao routes the connections to all OpenBao pods to handler.
 func (rc *reconciliation) serveOpenBao(t *testing.T, handler http.HandlerFunc) {
 	t.Helper()
-	_, rc.tlsData = issueCertificate(t)
-	pair, err := tls.X509KeyPair(rc.tlsData[certs.Cert], rc.tlsData[certs.Key])
+	_, rc.tls.data = issueCertificate(t)
+	pair, err := tls.X509KeyPair(rc.tls.data[certs.Cert], rc.tls.data[certs.Key])
 	if err != nil {
 		t.Fatal(err)
 	}

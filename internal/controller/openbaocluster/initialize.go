@@ -30,7 +30,7 @@ func (rc *reconciliation) reconcileInitialization(ctx context.Context) error {
 		if rc.isRestoring() {
 			rc.cluster.Status.Restore = &v1alpha1.RestoreStatus{}
 		}
-		return rc.deleteVolumeAndPod(ctx, first)
+		return rc.deleteVolumeAndPod(ctx, rc.observed.workloadState, first)
 	}
 	if rc.isRestoring() {
 		if mustWait, err := rc.reconcileRestorePod(ctx, first); mustWait || err != nil {
@@ -40,17 +40,17 @@ func (rc *reconciliation) reconcileInitialization(ctx context.Context) error {
 	if isNew && rc.usesOperatorInit() {
 		return rc.reconcileOperatorInit(ctx, first)
 	}
-	if len(rc.voterPodNames()) == 0 {
+	if len(rc.observed.voterPodNames()) == 0 {
 		rc.markUnreachable(first, nil)
 	}
 	uninitializedPod, uninitialized := "", 0
-	for _, name := range rc.voterPodNames() {
+	for _, name := range rc.observed.voterPodNames() {
 		pod := rc.observed.pods[name]
 		if failure := parseSelfInitFailure(pod); failure != nil && isNew {
 			rc.recordInitFailure(failure)
 			return nil
 		}
-		health, err := rc.readHealth(ctx, name)
+		health, err := rc.connector().readHealth(ctx, name)
 		switch {
 		case err != nil:
 			rc.markUnreachable(name, err)
@@ -82,7 +82,7 @@ func (rc *reconciliation) reconcileInitialization(ctx context.Context) error {
 // because the OnDelete strategy does not replace it. It never restarts a running container that may
 // be initializing the cluster.
 func (rc *reconciliation) nextStepBeforeInit() decide.Step {
-	step := decide.Next(rc.membershipState())
+	step := decide.Next(rc.observed.membershipState(rc.revisions, rc.restartsBlocked))
 	if step.Action != decide.Restart {
 		return decide.Step{}
 	}
@@ -100,7 +100,7 @@ func (rc *reconciliation) markUnreachable(name string, err error) {
 		rc.markInitializing("%s is ready, but the controller cannot reach it: %s.", name, formatError(err))
 		return
 	}
-	rc.markInitializing("%s is not responding yet%s.", name, rc.podProblemSuffix())
+	rc.markInitializing("%s is not responding yet%s.", name, rc.observed.podProblemSuffix())
 }
 
 // markInitializing reports initialization progress. A recorded failure takes precedence.
@@ -110,14 +110,6 @@ func (rc *reconciliation) markInitializing(format string, args ...any) {
 		return
 	}
 	rc.markFalse(v1alpha1.ConditionInitialized, reasonInitializing, format, args...)
-}
-
-func (rc *reconciliation) readHealth(ctx context.Context, pod string) (*api.HealthResponse, error) {
-	node, err := rc.newClient(pod, requestTimeout)
-	if err != nil {
-		return nil, err
-	}
-	return node.Sys().HealthWithContext(ctx)
 }
 
 // completeInitialization removes the initialize stanza, verifies the removal with an uncached read

@@ -99,7 +99,7 @@ func TestInitializedConditionReportsProgress(t *testing.T) {
 				Annotations: map[string]string{AnnotationReplace: test.replace},
 			}}
 			rc := newTestReconciliation(t, &v1alpha1.OpenBaoCluster{}, pvc)
-			_, rc.tlsData = issueCertificate(t)
+			_, rc.tls.data = issueCertificate(t)
 			rc.dial = func(context.Context, string, string) (net.Conn, error) { return nil, errors.New("i/o timeout") }
 			rc.cluster.Status.Initialized, rc.initPhase, rc.observed.pods = false, initNewCluster, test.pods
 			rc.observed.voters = &appsv1.StatefulSet{

@@ -82,7 +82,7 @@ func (rc *reconciliation) diagnoseJobStart(ctx context.Context, job *batchv1.Job
 	}
 	detail := ""
 	for _, pod := range pods {
-		detail = cmp.Or(detail, rc.podBlockedReason(&pod))
+		detail = cmp.Or(detail, podBlockedReason(&pod, rc.now()))
 	}
 	return detail, nil
 }

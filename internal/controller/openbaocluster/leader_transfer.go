@@ -28,24 +28,24 @@ func (rc *reconciliation) updateLeaderTransfer() {
 	case transfer.ObservedGeneration != rc.cluster.Generation, raft != nil && raft.Leader != transfer.From && !rc.revisions.isUnproven():
 		rc.cluster.Status.LeaderTransfer = nil
 	case raft != nil && transfer.Attempts >= maxStepDowns && elapsed > stepDownInterval,
-		raft == nil && elapsed > electionGracePeriod && rc.hasOnlyStandbys():
+		raft == nil && elapsed > electionGracePeriod && rc.observed.hasOnlyStandbys():
 		transfer.Failed = true
 	}
 }
 
 // hasOnlyStandbys distinguishes a cluster without an active node from one whose active node the
 // controller cannot reach.
-func (rc *reconciliation) hasOnlyStandbys() bool {
-	for _, name := range rc.voterPodNames() {
-		if rc.podIdentity(name) != decide.IdentityOwn || !rc.observed.health[name].Standby {
+func (o observedState) hasOnlyStandbys() bool {
+	for _, name := range o.voterPodNames() {
+		if o.podIdentity(name) != decide.IdentityOwn || !o.health[name].Standby {
 			return false
 		}
 	}
-	return len(rc.voterPodNames()) > 0
+	return len(o.voterPodNames()) > 0
 }
 
-func (rc *reconciliation) hasLeaderTransferFailed() bool {
-	transfer := rc.cluster.Status.LeaderTransfer
+func hasLeaderTransferFailed(c *v1alpha1.OpenBaoCluster) bool {
+	transfer := c.Status.LeaderTransfer
 	return transfer != nil && transfer.Failed
 }
 

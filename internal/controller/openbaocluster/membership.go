@@ -25,7 +25,7 @@ func (rc *reconciliation) reconcileMembership(ctx context.Context, step decide.S
 	rc.recorder.Eventf(rc.cluster, nil, corev1.EventTypeNormal, string(step.Action), "Voters", "%s.", capitalize(step.Message))
 	switch step.Action {
 	case decide.StepDown:
-		err := rc.stepDown(ctx, name)
+		err := rc.connector().stepDown(ctx, rc.observed, name)
 		if err != nil {
 			return fmt.Errorf("stepping down leader %s: %w", name, err)
 		}
@@ -44,20 +44,20 @@ func (rc *reconciliation) reconcileMembership(ctx context.Context, step decide.S
 	case decide.RestartReplica:
 		return rc.writer.Delete(ctx, rc.observed.pods[fmt.Sprintf("%s-%d", render.ReadReplicasName(rc.cluster), step.Ordinal)])
 	case decide.DeleteVolume:
-		return rc.deleteVolumeAndPod(ctx, name)
+		return rc.deleteVolumeAndPod(ctx, rc.observed.workloadState, name)
 	}
 	return nil
 }
 
 // deleteVolumeAndPod deletes a node's volume and then its pod. If the node is still desired, the
 // StatefulSet re-creates it with an empty volume.
-func (rc *reconciliation) deleteVolumeAndPod(ctx context.Context, name string) error {
-	if pvc := rc.observed.pvcs[render.PVCName(name)]; pvc != nil {
+func (rc *reconciliation) deleteVolumeAndPod(ctx context.Context, observed workloadState, name string) error {
+	if pvc := observed.pvcs[render.PVCName(name)]; pvc != nil {
 		if err := rc.deleteVolume(ctx, pvc); err != nil {
 			return err
 		}
 	}
-	pod := rc.observed.pods[name]
+	pod := observed.pods[name]
 	switch {
 	case pod == nil:
 		return nil
@@ -95,7 +95,7 @@ func (rc *reconciliation) setRaftStatus(step decide.Step) {
 	c, raft := rc.cluster, rc.observed.raft
 	if raft == nil {
 		c.Status.Voters, c.Status.Summary = nil, ""
-		if rc.tlsData == nil { // OpenBao may be healthy even though the controller cannot connect.
+		if rc.tls.data == nil { // OpenBao may be healthy even though the controller cannot connect.
 			for _, conditionType := range []string{v1alpha1.ConditionAvailable, v1alpha1.ConditionRaftHealthy} {
 				rc.setCondition(conditionType, metav1.ConditionUnknown, reasonPending,
 					"The controller cannot verify the nodes without the TLS Secret; see the TLSReady condition.")
@@ -110,15 +110,15 @@ func (rc *reconciliation) setRaftStatus(step decide.Step) {
 		case rc.observed.raftErr != nil:
 			rc.markFalse(v1alpha1.ConditionAvailable, reasonNoLeader,
 				"No leader is reachable, and OpenBao cannot accept writes without one: %s%s. See docs/openbao/recover-quorum.md.",
-				formatError(rc.observed.raftErr), rc.podProblemSuffix())
+				formatError(rc.observed.raftErr), rc.observed.podProblemSuffix())
 		default:
-			rc.markFalse(v1alpha1.ConditionAvailable, reasonNoLeader, "No node is ready%s.", rc.podProblemSuffix())
+			rc.markFalse(v1alpha1.ConditionAvailable, reasonNoLeader, "No node is ready%s.", rc.observed.podProblemSuffix())
 		}
 		if rc.markForeignPod() {
 			return
 		}
 		detail := capitalize(cmp.Or(step.Message, "the Raft membership is unknown"))
-		if u := c.Status.Upgrade; u != nil && u.From != u.To && c.Spec.Snapshots != nil && !rc.isSpecVersionDeployed() {
+		if u := c.Status.Upgrade; u != nil && u.From != u.To && c.Spec.Snapshots != nil && !rc.observed.isSpecVersionDeployed() {
 			detail += ". The upgrade is waiting for its snapshot; if a leader cannot be elected without the " +
 				"upgrade, remove spec.snapshots"
 		}
@@ -131,7 +131,7 @@ func (rc *reconciliation) setRaftStatus(step decide.Step) {
 		FailureTolerance: int32(raft.FailureTolerance),
 		Leader:           raft.Leader,
 	}
-	c.Status.ReadReplicas, c.Status.Version = 0, cmp.Or(rc.newestRunningVersion(), c.Status.Version)
+	c.Status.ReadReplicas, c.Status.Version = 0, cmp.Or(rc.observed.newestRunningVersion(), c.Status.Version)
 	for id, s := range raft.Servers {
 		_, voter := render.VoterOrdinal(c, id)
 		switch {
@@ -149,12 +149,12 @@ func (rc *reconciliation) setRaftStatus(step decide.Step) {
 	switch {
 	case voters.Healthy < voters.Desired:
 		rc.markFalse(v1alpha1.ConditionRaftHealthy, reasonVotersMissing,
-			"%s%s.", capitalize(cmp.Or(step.Message, "some voters are missing or unhealthy")), rc.podProblemSuffix())
+			"%s%s.", capitalize(cmp.Or(step.Message, "some voters are missing or unhealthy")), rc.observed.podProblemSuffix())
 	case !step.Converged:
-		rc.markFalse(v1alpha1.ConditionRaftHealthy, reasonProgressing, "%s%s.", capitalize(step.Message), rc.podProblemSuffix())
+		rc.markFalse(v1alpha1.ConditionRaftHealthy, reasonProgressing, "%s%s.", capitalize(step.Message), rc.observed.podProblemSuffix())
 	case c.Status.ReadReplicas < c.Spec.ReadReplicas.Replicas:
 		rc.markFalse(v1alpha1.ConditionRaftHealthy, reasonReplicasMissing,
-			"%d of %d read replicas are healthy%s.", c.Status.ReadReplicas, c.Spec.ReadReplicas.Replicas, rc.podProblemSuffix())
+			"%d of %d read replicas are healthy%s.", c.Status.ReadReplicas, c.Spec.ReadReplicas.Replicas, rc.observed.podProblemSuffix())
 	default:
 		rc.markTrue(v1alpha1.ConditionRaftHealthy, reasonVotersHealthy,
 			"%d voters are healthy; the failure tolerance is %d.", voters.Healthy, voters.FailureTolerance)

@@ -6,6 +6,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 	"unicode"
 	"unicode/utf8"
 
@@ -50,16 +51,16 @@ func capitalize(s string) string {
 }
 
 // podProblemSuffix returns ": " followed by the first known pod problem, or an empty string.
-func (rc *reconciliation) podProblemSuffix() string {
-	for _, name := range slices.Sorted(maps.Keys(rc.observed.pods)) {
-		if reason := rc.podBlockedReason(rc.observed.pods[name]); reason != "" {
+func (o observedState) podProblemSuffix() string {
+	for _, name := range slices.Sorted(maps.Keys(o.pods)) {
+		if reason := podBlockedReason(o.pods[name], o.now()); reason != "" {
 			return ": " + reason
 		}
 	}
-	if reason := rc.diagnoseNodes(); reason != "" {
+	if reason := o.diagnoseNodes(); reason != "" {
 		return ": " + reason
 	}
-	for _, set := range []*appsv1.StatefulSet{rc.observed.voters, rc.observed.readReplicas} {
+	for _, set := range []*appsv1.StatefulSet{o.voters, o.readReplicas} {
 		if desired := ordinalRange(set).Size; desired > 0 && int(set.Status.Replicas) < desired {
 			return fmt.Sprintf(": StatefulSet %s has %d of %d pods; if this persists, check its events", set.Name, set.Status.Replicas, desired)
 		}
@@ -69,7 +70,7 @@ func (rc *reconciliation) podProblemSuffix() string {
 
 // podBlockedReason explains why a pod is not running. It returns an empty string if the pod is
 // running or the cause is unknown.
-func (rc *reconciliation) podBlockedReason(pod *corev1.Pod) string {
+func podBlockedReason(pod *corev1.Pod, now time.Time) string {
 	reason := ""
 	if c := podCondition(pod, corev1.PodScheduled); c.Status == corev1.ConditionFalse {
 		reason = c.Message
@@ -79,7 +80,7 @@ func (rc *reconciliation) podBlockedReason(pod *corev1.Pod) string {
 			reason = w.Reason + ": " + w.Message
 		}
 	}
-	if reason == "" && pod.Status.Phase == corev1.PodPending && rc.now().Sub(pod.CreationTimestamp.Time) > podStartTimeout {
+	if reason == "" && pod.Status.Phase == corev1.PodPending && now.Sub(pod.CreationTimestamp.Time) > podStartTimeout {
 		reason = "the pod is still Pending; check its events"
 	}
 	if reason == "" {

@@ -61,7 +61,7 @@ func newNodeFixture(t *testing.T, c *v1alpha1.OpenBaoCluster, objects ...client.
 	f.pv.Spec.ClaimRef = &corev1.ObjectReference{UID: f.pvc.UID}
 	f.pv.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimRetain
 	f.reconciliation = newTestReconciliation(t, c, append(objects, f.pod, f.pvc)...)
-	if err := errors.Join(f.client.Create(t.Context(), f.pv), f.observe(t.Context())); err != nil {
+	if err := errors.Join(f.client.Create(t.Context(), f.pv), f.refreshWorkloads(t.Context())); err != nil {
 		t.Fatal(err)
 	}
 	f.observed.raft = &api.AutopilotState{Leader: "bao-0"}
@@ -166,7 +166,7 @@ func TestRemovePeerMarksPVCFirst(t *testing.T) {
 	g.Expect(f.reconcileMembership(ctx, step)).To(gomega.MatchError(apierrors.IsConflict, "IsConflict"))
 	g.Expect(writes()).To(gomega.BeEmpty())
 
-	g.Expect(f.observe(ctx)).To(gomega.Succeed())
+	g.Expect(f.refreshWorkloads(ctx)).To(gomega.Succeed())
 	g.Expect(f.reconcileMembership(ctx, step)).To(gomega.Succeed())
 	want := recordedWrite{pod: "bao-0", path: "/v1/sys/storage/raft/remove-peer", body: `{"server_id":"bao-1"}`}
 	g.Expect(writes()).To(gomega.ConsistOf(want))
@@ -189,7 +189,7 @@ func TestDeniedOpenBaoWriteIsNotLoggedAsSuccess(t *testing.T) {
 	g, f := gomega.NewWithT(t), newNodeFixture(t, &v1alpha1.OpenBaoCluster{})
 	ctx, readLog := captureLog(t)
 	f.recordOpenBaoWrites(t, func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusForbidden) })
-	g.Expect(f.stepDown(ctx, "bao-0")).To(gomega.MatchError(isUnauthorized, "isUnauthorized"))
+	g.Expect(f.connector().stepDown(ctx, f.observed, "bao-0")).To(gomega.MatchError(isUnauthorized, "isUnauthorized"))
 	g.Expect(f.removePeer(ctx, "bao-1")).To(gomega.MatchError(isUnauthorized, "isUnauthorized"))
 	g.Expect(readLog()).To(gomega.BeEmpty())
 }
@@ -211,7 +211,7 @@ func TestDeleteVolumeRetainsPVBoundToAnotherPVC(t *testing.T) {
 	g, f := gomega.NewWithT(t), newNodeFixture(t, &v1alpha1.OpenBaoCluster{})
 	f.pv.Spec.ClaimRef.UID = "other"
 	g.Expect(f.client.Update(t.Context(), f.pv)).To(gomega.Succeed())
-	g.Expect(f.deleteVolumeAndPod(t.Context(), f.pod.Name)).To(gomega.Succeed())
+	g.Expect(f.deleteVolumeAndPod(t.Context(), f.observed.workloadState, f.pod.Name)).To(gomega.Succeed())
 	g.Expect(f.exists(t, f.pv)).To(gomega.BeTrue())
 	g.Expect(f.pv.Spec.PersistentVolumeReclaimPolicy).To(gomega.Equal(corev1.PersistentVolumeReclaimRetain))
 }

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/openbao/openbao/api/v2"
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -31,38 +30,31 @@ func isMarkedForReplacement(pvc *corev1.PersistentVolumeClaim) bool {
 // spec.autopilot.lastContactThreshold applies instead if it is longer.
 const raftDetectionDelay = 10 * time.Second
 
-// observedState holds the state that a reconciliation has read from Kubernetes and OpenBao.
-type observedState struct {
+// workloadState holds the cluster's StatefulSets, pods and PVCs. Its methods perform no I/O.
+type workloadState struct {
+	cluster              *v1alpha1.OpenBaoCluster
+	now                  func() time.Time
 	voters, readReplicas *appsv1.StatefulSet // nil if the StatefulSet does not exist
 	pods                 map[string]*corev1.Pod
 	pvcs                 map[string]*corev1.PersistentVolumeClaim
-	// raft is nil if no leader responded. raftErr is the error of the first attempt, if any.
-	raft    *api.AutopilotState
-	raftErr error
-	// health holds the result of sys/health for each running pod.
-	health map[string]*healthResult
-	// clusterID is the ID that members must report. Restoring a snapshot can change it.
-	clusterID string
-	// dependentNodes and dependentNodesKnown are the results of detectCircularDependency.
-	dependentNodes      []string
-	dependentNodesKnown bool
 }
 
 // observe reads the cluster's StatefulSets, pods and PVCs. It bypasses the cache until the cluster
 // is known to be initialized.
-func (rc *reconciliation) observe(ctx context.Context) error {
+func (rc *reconciliation) observe(ctx context.Context) (workloadState, error) {
 	reader := client.Reader(rc.client)
 	if !rc.cluster.Status.Initialized {
 		reader = rc.apiReader
 	}
-	rc.observed.dependentNodes, rc.observed.dependentNodesKnown = rc.detectCircularDependency(ctx)
-	return rc.observeWorkloads(ctx, reader)
+	return rc.readWorkloads(ctx, reader, workloadState{cluster: rc.cluster, now: rc.now})
 }
 
-func (rc *reconciliation) observeWorkloads(ctx context.Context, reader client.Reader) error {
+// readWorkloads returns a copy of w with the objects that reader finds. The result is valid even
+// with an error.
+func (rc *reconciliation) readWorkloads(ctx context.Context, reader client.Reader, w workloadState) (workloadState, error) {
 	targets := map[string]**appsv1.StatefulSet{
-		render.VotersName(rc.cluster):       &rc.observed.voters,
-		render.ReadReplicasName(rc.cluster): &rc.observed.readReplicas,
+		render.VotersName(rc.cluster):       &w.voters,
+		render.ReadReplicasName(rc.cluster): &w.readReplicas,
 	}
 	for name, target := range targets {
 		set := &appsv1.StatefulSet{}
@@ -70,36 +62,36 @@ func (rc *reconciliation) observeWorkloads(ctx context.Context, reader client.Re
 		case err == nil && rc.writer.Owns(set):
 			*target = set
 		case client.IgnoreNotFound(err) != nil:
-			return fmt.Errorf("reading StatefulSet %s: %w", name, err)
+			return w, fmt.Errorf("reading StatefulSet %s: %w", name, err)
 		}
 	}
 	options := []client.ListOption{client.InNamespace(rc.cluster.Namespace), client.MatchingLabels{render.LabelCluster: rc.cluster.Name}}
 	pods, pvcs := &corev1.PodList{}, &corev1.PersistentVolumeClaimList{}
 	if err := reader.List(ctx, pods, options...); err != nil {
-		return fmt.Errorf("listing pods: %w", err)
+		return w, fmt.Errorf("listing pods: %w", err)
 	}
 	if err := reader.List(ctx, pvcs, options...); err != nil {
-		return fmt.Errorf("listing PVCs: %w", err)
+		return w, fmt.Errorf("listing PVCs: %w", err)
 	}
-	rc.observed.pods, rc.observed.pvcs = map[string]*corev1.Pod{}, map[string]*corev1.PersistentVolumeClaim{}
+	w.pods, w.pvcs = map[string]*corev1.Pod{}, map[string]*corev1.PersistentVolumeClaim{}
 	for i, pod := range pods.Items {
-		if rc.isNodeName(pod.Name) {
-			rc.observed.pods[pod.Name] = &pods.Items[i]
+		if w.isNodeName(pod.Name) {
+			w.pods[pod.Name] = &pods.Items[i]
 		}
 	}
 	for i, pvc := range pvcs.Items {
-		if pod, isData := strings.CutPrefix(pvc.Name, render.PVCName("")); isData && rc.isNodeName(pod) {
-			rc.observed.pvcs[pvc.Name] = &pvcs.Items[i]
+		if pod, isData := strings.CutPrefix(pvc.Name, render.PVCName("")); isData && w.isNodeName(pod) {
+			w.pvcs[pvc.Name] = &pvcs.Items[i]
 		}
 	}
-	return nil
+	return w, nil
 }
 
 // isNodeName reports whether pod is the name of a voter or read replica. The cluster label alone is
 // not sufficient, because users may add it to their own objects.
-func (rc *reconciliation) isNodeName(pod string) bool {
-	_, voter := render.VoterOrdinal(rc.cluster, pod)
-	return voter || rc.readReplicaOrdinal(pod) >= 0
+func (w workloadState) isNodeName(pod string) bool {
+	_, voter := render.VoterOrdinal(w.cluster, pod)
+	return voter || w.readReplicaOrdinal(pod) >= 0
 }
 
 // getSecret reads a Secret from the cache, or from the API server because user-provided Secrets are
@@ -114,10 +106,10 @@ func (rc *reconciliation) getSecret(ctx context.Context, name string) (*corev1.S
 }
 
 // voterPodNames returns the sorted names of the observed voter pods.
-func (rc *reconciliation) voterPodNames() []string {
+func (w workloadState) voterPodNames() []string {
 	var names []string
-	for name := range rc.observed.pods {
-		if _, voter := render.VoterOrdinal(rc.cluster, name); voter {
+	for name := range w.pods {
+		if _, voter := render.VoterOrdinal(w.cluster, name); voter {
 			names = append(names, name)
 		}
 	}
@@ -125,42 +117,43 @@ func (rc *reconciliation) voterPodNames() []string {
 	return names
 }
 
-// membershipState converts the observed state to the input of decide.Next.
-func (rc *reconciliation) membershipState() decide.State {
-	s := decide.State{Desired: rc.desiredVoters(), Current: ordinalRange(rc.observed.voters), HasLeader: rc.observed.raft != nil}
-	s.Blocked, s.Unproven = rc.restartsBlocked, rc.revisions.isUnproven()
-	s.Rejected = s.Unproven && rc.hasLeaderTransferFailed()
-	s.DesiredReadReplicas = int(rc.cluster.Spec.ReadReplicas.Replicas)
-	available := findCondition(rc.cluster.Status.Conditions, v1alpha1.ConditionAvailable)
-	s.ElectionStalled = available.Status == metav1.ConditionFalse && rc.now().Sub(available.LastTransitionTime.Time) > recoveryGracePeriod
+// membershipState converts the observed state to the input of decide.Next. restartsBlocked is
+// the reason why no node may be restarted, removed or added, if any.
+func (o observedState) membershipState(revisions revisions, restartsBlocked string) decide.State {
+	s := decide.State{Desired: o.desiredVoters(), Current: ordinalRange(o.voters), HasLeader: o.raft != nil}
+	s.Blocked, s.Unproven = restartsBlocked, revisions.isUnproven()
+	s.Rejected = s.Unproven && hasLeaderTransferFailed(o.cluster)
+	s.DesiredReadReplicas = int(o.cluster.Spec.ReadReplicas.Replicas)
+	available := findCondition(o.cluster.Status.Conditions, v1alpha1.ConditionAvailable)
+	s.ElectionStalled = available.Status == metav1.ConditionFalse && o.now().Sub(available.LastTransitionTime.Time) > recoveryGracePeriod
 	voters, replicas := map[int]*decide.Node{}, map[int]*decide.Node{}
 	node := func(name string) (*decide.Node, *appsv1.StatefulSet) {
-		nodes, set := voters, rc.observed.voters
-		i, isVoter := render.VoterOrdinal(rc.cluster, name)
+		nodes, set := voters, o.voters
+		i, isVoter := render.VoterOrdinal(o.cluster, name)
 		if !isVoter {
-			nodes, set, i = replicas, rc.observed.readReplicas, rc.readReplicaOrdinal(name)
+			nodes, set, i = replicas, o.readReplicas, o.readReplicaOrdinal(name)
 		}
 		if nodes[i] == nil {
 			nodes[i] = &decide.Node{Ordinal: i}
 		}
 		return nodes[i], set
 	}
-	for name, pod := range rc.observed.pods {
+	for name, pod := range o.pods {
 		n, set := node(name)
-		pvc := rc.observed.pvcs[render.PVCName(name)]
+		pvc := o.pvcs[render.PVCName(name)]
 		n.HasPod, n.Ready, n.Terminating = true, isPodReady(pod), !pod.DeletionTimestamp.IsZero()
-		n.Stable, n.Starting = rc.isPodStable(pod), rc.isPodStarting(pod)
-		n.Updated, n.LastGood = rc.revisions.isUpdated(pod.ObjectMeta), rc.revisions.isLastGood(pod.ObjectMeta)
-		n.Unverified = n.Updated && rc.isVersionUnverified(pod)
-		n.Outdated = rc.revisions.isOutdated(pod, set) || pvc != nil && rc.needsRestartForResize(pvc, pod)
+		n.Stable, n.Starting = o.isPodStable(pod), o.isPodStarting(pod)
+		n.Updated, n.LastGood = revisions.isUpdated(pod.ObjectMeta), revisions.isLastGood(pod.ObjectMeta)
+		n.Unverified = n.Updated && o.isVersionUnverified(pod, revisions)
+		n.Outdated = revisions.isOutdated(pod, set) || pvc != nil && o.needsRestartForResize(pvc, pod)
 	}
-	for name, pvc := range rc.observed.pvcs {
-		if rc.isPVCPresent(pvc) {
+	for name, pvc := range o.pvcs {
+		if o.isPVCPresent(pvc) {
 			n, _ := node(name[len(render.PVCName("")):])
 			n.HasVolume, n.Replace = true, isMarkedForReplacement(pvc)
 		}
 	}
-	if raft := rc.observed.raft; raft != nil {
+	if raft := o.raft; raft != nil {
 		for id, server := range raft.Servers {
 			n, _ := node(id)
 			n.Peer, n.Voter, n.Healthy, n.Leader = true, slices.Contains(raft.Voters, id), server.Healthy, raft.Leader == id
@@ -178,13 +171,13 @@ func (rc *reconciliation) membershipState() decide.State {
 // isPVCPresent reports whether a PVC counts as existing. A terminating PVC still counts if it is
 // marked for replacement and its pod is not deleted or is stuck terminating, so that an interrupted
 // deleteVolumeAndPod is repeated.
-func (rc *reconciliation) isPVCPresent(pvc *corev1.PersistentVolumeClaim) bool {
+func (w workloadState) isPVCPresent(pvc *corev1.PersistentVolumeClaim) bool {
 	if pvc.DeletionTimestamp.IsZero() {
 		return true
 	}
-	pod := rc.observed.pods[pvc.Name[len(render.PVCName("")):]]
+	pod := w.pods[pvc.Name[len(render.PVCName("")):]]
 	return isMarkedForReplacement(pvc) && pod != nil &&
-		(pod.DeletionTimestamp.IsZero() || rc.now().After(pod.DeletionTimestamp.Time))
+		(pod.DeletionTimestamp.IsZero() || w.now().After(pod.DeletionTimestamp.Time))
 }
 
 // isStatusCurrent reports whether the StatefulSet controller has observed the latest spec. Only
@@ -194,17 +187,17 @@ func isStatusCurrent(set *appsv1.StatefulSet) bool {
 }
 
 // isPodStable reports whether a pod has been ready long enough for its Raft health to be current.
-func (rc *reconciliation) isPodStable(pod *corev1.Pod) bool {
-	readyFor := rc.now().Sub(podCondition(pod, corev1.PodReady).LastTransitionTime.Time)
-	return isPodReady(pod) && readyFor > max(raftDetectionDelay, rc.cluster.Spec.Autopilot.LastContactThreshold.Duration)
+func (w workloadState) isPodStable(pod *corev1.Pod) bool {
+	readyFor := w.now().Sub(podCondition(pod, corev1.PodReady).LastTransitionTime.Time)
+	return isPodReady(pod) && readyFor > max(raftDetectionDelay, w.cluster.Spec.Autopilot.LastContactThreshold.Duration)
 }
 
-func (rc *reconciliation) isPodStarting(pod *corev1.Pod) bool {
+func (w workloadState) isPodStarting(pod *corev1.Pod) bool {
 	since := podCondition(pod, corev1.PodReady).LastTransitionTime
 	if since.IsZero() {
 		since = pod.CreationTimestamp
 	}
-	return !isPodReady(pod) && rc.now().Sub(since.Time) < recoveryGracePeriod
+	return !isPodReady(pod) && w.now().Sub(since.Time) < recoveryGracePeriod
 }
 
 func isPodReady(pod *corev1.Pod) bool {

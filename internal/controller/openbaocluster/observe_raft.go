@@ -31,30 +31,43 @@ type healthResult struct {
 	err error
 }
 
+// observedState adds the responses of the OpenBao nodes to a workloadState. The added fields are
+// zero if the nodes were not queried, as during initialization. Its methods perform no I/O.
+type observedState struct {
+	workloadState
+	// raft is nil if no leader responded. raftErr is the error of the first attempt, if any.
+	raft    *api.AutopilotState
+	raftErr error
+	// health holds the result of sys/health for each running pod.
+	health map[string]*healthResult
+	// clusterID is the ID that members must report. Restoring a snapshot can change it.
+	clusterID string
+}
+
 // observeRaft identifies the running pods without credentials, then reads the leader's autopilot
 // state through a pod that belongs to the cluster.
-func (rc *reconciliation) observeRaft(ctx context.Context) {
-	rc.observed.health = rc.readAllHealth(ctx)
-	rc.observed.clusterID = rc.resolveClusterID()
-	rc.observed.raftErr = nil
-	for _, name := range rc.readyVotersActiveFirst() {
-		state, err := rc.readAutopilotState(ctx, name)
+func (c *connector) observeRaft(ctx context.Context, workloads workloadState) observedState {
+	health := c.readAllHealth(ctx, workloads.pods)
+	observed := observedState{workloadState: workloads, health: health, clusterID: workloads.resolveClusterID(health)}
+	for _, name := range observed.readyVotersActiveFirst() {
+		state, err := c.readAutopilotState(ctx, observed, name)
 		if err == nil && state != nil {
-			rc.observed.raft, rc.observed.raftErr = state, nil
-			rc.detectStalledFollowers(ctx)
-			return
+			observed.raft, observed.raftErr = state, nil
+			c.detectStalledFollowers(ctx, observed)
+			break
 		}
-		if rc.observed.raftErr == nil {
-			rc.observed.raftErr = err
+		if observed.raftErr == nil {
+			observed.raftErr = err
 		}
 	}
+	return observed
 }
 
 // readAllHealth queries the running pods concurrently, so that their timeouts do not add up.
-func (rc *reconciliation) readAllHealth(ctx context.Context) map[string]*healthResult {
+func (c *connector) readAllHealth(ctx context.Context, pods map[string]*corev1.Pod) map[string]*healthResult {
 	results := map[string]*healthResult{}
 	var wg sync.WaitGroup
-	for name, pod := range rc.observed.pods {
+	for name, pod := range pods {
 		timeout := unreadyTimeout
 		if isPodReady(pod) {
 			timeout = requestTimeout
@@ -66,7 +79,7 @@ func (rc *reconciliation) readAllHealth(ctx context.Context) map[string]*healthR
 		wg.Go(func() { // Each goroutine writes only its own result.
 			ctx, cancel := context.WithTimeout(ctx, timeout)
 			defer cancel()
-			health, err := rc.readHealth(ctx, name)
+			health, err := c.readHealth(ctx, name)
 			if result.err = err; err == nil {
 				result.HealthResponse = *health
 			}
@@ -79,66 +92,66 @@ func (rc *reconciliation) readAllHealth(ctx context.Context) map[string]*healthR
 // resolveClusterID returns status.clusterID, unless a majority of the known voters report another
 // ID from their original volumes, as they do after a snapshot is restored. New pods have no vote,
 // because an outsider may have initialized them.
-func (rc *reconciliation) resolveClusterID() string {
+func (w workloadState) resolveClusterID(responses map[string]*healthResult) string {
 	voters, electors := 0, []string{}
-	for _, member := range rc.cluster.Status.Members {
+	for _, member := range w.cluster.Status.Members {
 		if member.Role == v1alpha1.RaftNonVoter {
 			continue
 		}
 		voters++
-		if rc.hasJoined(member.Name) {
+		if w.hasJoined(member.Name) {
 			electors = append(electors, member.Name)
 		}
 	}
 	if voters == 0 { // The controller adds no nodes before it has observed the membership.
-		voters, electors = ordinalRange(rc.observed.voters).Size, rc.voterPodNames()
+		voters, electors = ordinalRange(w.voters).Size, w.voterPodNames()
 	}
 	votes := map[string]int{}
 	for _, name := range electors {
-		if health := rc.observed.health[name]; health != nil && health.ClusterID != "" {
+		if health := responses[name]; health != nil && health.ClusterID != "" {
 			if votes[health.ClusterID]++; votes[health.ClusterID] > voters/2 {
 				return health.ClusterID
 			}
 		}
 	}
-	return rc.cluster.Status.ClusterID
+	return w.cluster.Status.ClusterID
 }
 
-func (rc *reconciliation) podIdentity(pod string) decide.Identity {
-	switch health := rc.observed.health[pod]; {
+func (o observedState) podIdentity(pod string) decide.Identity {
+	switch health := o.health[pod]; {
 	case health == nil || health.err != nil:
 		return decide.IdentityUnknown
 	case !health.Initialized:
 		return decide.IdentityEmpty
 	case health.ClusterID == "":
 		return decide.IdentityUnknown
-	case health.ClusterID == rc.observed.clusterID:
+	case health.ClusterID == o.clusterID:
 		return decide.IdentityOwn
 	}
 	return decide.IdentityForeign
 }
 
 // verifyIdentity returns an error if a pod must not receive the controller's token. Every pod has
-// the serving certificate, so TLS does not prove membership. Before observeRaft, which is during
-// initialization, there is no cluster ID to compare.
-func (rc *reconciliation) verifyIdentity(pod string) error {
-	if rc.observed.clusterID == "" || rc.podIdentity(pod) == decide.IdentityOwn {
+// the serving certificate, so TLS does not prove membership. During initialization, there is no
+// cluster ID to compare.
+func (o observedState) verifyIdentity(pod string) error {
+	if o.clusterID == "" || o.podIdentity(pod) == decide.IdentityOwn {
 		return nil
 	}
-	if health := rc.observed.health[pod]; health != nil && health.err != nil {
+	if health := o.health[pod]; health != nil && health.err != nil {
 		return health.err
 	}
-	return fmt.Errorf("pod %s does not report cluster ID %s", pod, rc.observed.clusterID)
+	return fmt.Errorf("pod %s does not report cluster ID %s", pod, o.clusterID)
 }
 
 // readyVotersActiveFirst returns the ready voter pods. The active node is first, because a standby
 // may be unable to forward requests.
-func (rc *reconciliation) readyVotersActiveFirst() []string {
+func (o observedState) readyVotersActiveFirst() []string {
 	var active, others []string
-	for _, name := range rc.voterPodNames() {
+	for _, name := range o.voterPodNames() {
 		switch {
-		case !isPodReady(rc.observed.pods[name]):
-		case rc.podIdentity(name) == decide.IdentityOwn && !rc.observed.health[name].Standby:
+		case !isPodReady(o.pods[name]):
+		case o.podIdentity(name) == decide.IdentityOwn && !o.health[name].Standby:
 			active = append(active, name)
 		default:
 			others = append(others, name)
@@ -147,8 +160,8 @@ func (rc *reconciliation) readyVotersActiveFirst() []string {
 	return append(active, others...)
 }
 
-func (rc *reconciliation) readAutopilotState(ctx context.Context, pod string) (*api.AutopilotState, error) {
-	node, err := rc.newAuthenticatedClient(ctx, pod)
+func (c *connector) readAutopilotState(ctx context.Context, observed observedState, pod string) (*api.AutopilotState, error) {
+	node, err := c.newAuthenticatedClient(ctx, observed, pod)
 	if err != nil {
 		return nil, err
 	}
@@ -158,15 +171,15 @@ func (rc *reconciliation) readAutopilotState(ctx context.Context, pod string) (*
 // detectStalledFollowers marks followers that receive no log entries as unhealthy. Autopilot relies
 // on heartbeats that the follower sends, so it overlooks a follower that the leader cannot reach
 // until maxTrailingLogs is exceeded, which can take days on a quiet cluster.
-func (rc *reconciliation) detectStalledFollowers(ctx context.Context) {
-	raft := rc.observed.raft
+func (c *connector) detectStalledFollowers(ctx context.Context, observed observedState) {
+	raft := observed.raft
 	leader := raft.Servers[raft.Leader]
 	if leader == nil {
 		return
 	}
 	for name, server := range raft.Servers {
-		isBehind := server.Healthy && server.LastIndex < leader.LastIndex && rc.podIdentity(name) == decide.IdentityOwn
-		if isBehind && rc.isStalledBefore(ctx, name, leader.LastIndex) {
+		isBehind := server.Healthy && server.LastIndex < leader.LastIndex && observed.podIdentity(name) == decide.IdentityOwn
+		if isBehind && c.isStalledBefore(ctx, name, leader.LastIndex) {
 			server.Healthy = false
 			if slices.Contains(raft.Voters, name) {
 				raft.FailureTolerance = max(0, raft.FailureTolerance-1)
@@ -176,8 +189,8 @@ func (rc *reconciliation) detectStalledFollowers(ctx context.Context) {
 }
 
 // isStalledBefore reports whether a pod's log stays below index for replicationTimeout.
-func (rc *reconciliation) isStalledBefore(ctx context.Context, pod string, index uint64) bool {
-	node, err := rc.newClient(pod, requestTimeout)
+func (c *connector) isStalledBefore(ctx context.Context, pod string, index uint64) bool {
+	node, err := c.newClient(pod, requestTimeout)
 	if err != nil {
 		return false
 	}
@@ -193,24 +206,24 @@ func (rc *reconciliation) isStalledBefore(ctx context.Context, pod string, index
 }
 
 // hasJoined reports whether status.members lists a node with its current PVC.
-func (rc *reconciliation) hasJoined(pod string) bool {
-	pvc := rc.observed.pvcs[render.PVCName(pod)]
-	return pvc != nil && slices.ContainsFunc(rc.cluster.Status.Members, func(m v1alpha1.RaftMember) bool {
+func (w workloadState) hasJoined(pod string) bool {
+	pvc := w.pvcs[render.PVCName(pod)]
+	return pvc != nil && slices.ContainsFunc(w.cluster.Status.Members, func(m v1alpha1.RaftMember) bool {
 		return m.Name == pod && m.ClaimUID == pvc.UID
 	})
 }
 
-// observedMembers returns the new value of status.members. Without a leader, it keeps the last
+// members returns the new value of status.members. Without a leader, it keeps the last
 // known membership.
-func (rc *reconciliation) observedMembers() []v1alpha1.RaftMember {
-	members := slices.Clone(rc.cluster.Status.Members)
-	if rc.observed.raft != nil {
-		members = listRaftMembers(rc.observed.raft)
+func (o observedState) members() []v1alpha1.RaftMember {
+	members := slices.Clone(o.cluster.Status.Members)
+	if o.raft != nil {
+		members = listRaftMembers(o.raft)
 	}
 	for i, member := range members {
-		pvc, identity := rc.observed.pvcs[render.PVCName(member.Name)], rc.podIdentity(member.Name)
+		pvc, identity := o.pvcs[render.PVCName(member.Name)], o.podIdentity(member.Name)
 		members[i].ClaimUID = ""
-		if pvc != nil && identity != decide.IdentityEmpty && (identity == decide.IdentityOwn || rc.hasJoined(member.Name)) {
+		if pvc != nil && identity != decide.IdentityEmpty && (identity == decide.IdentityOwn || o.hasJoined(member.Name)) {
 			members[i].ClaimUID = pvc.UID
 		}
 	}
@@ -234,10 +247,10 @@ func listRaftMembers(raft *api.AutopilotState) []v1alpha1.RaftMember {
 
 // diagnoseNodes explains why a running pod is not a healthy member, which the pod status does not
 // show. It returns an empty string if it finds no cause.
-func (rc *reconciliation) diagnoseNodes() string {
-	reason, raft := "", rc.observed.raft
-	for _, name := range slices.Sorted(maps.Keys(rc.observed.health)) {
-		switch health := rc.observed.health[name]; {
+func (o observedState) diagnoseNodes() string {
+	reason, raft := "", o.raft
+	for _, name := range slices.Sorted(maps.Keys(o.health)) {
+		switch health := o.health[name]; {
 		case health.err != nil:
 			reason = name + " is running but does not respond to the controller; check its log"
 		case health.Initialized && health.Sealed:
@@ -246,10 +259,10 @@ func (rc *reconciliation) diagnoseNodes() string {
 			reason = name + " has an empty volume and no leader to join; if all volumes are empty, look for the " +
 				"previous ones with `kubectl get pv`, or restore a snapshot"
 		case !health.Initialized:
-			reason = name + " has not joined yet; if this persists, check that it can reach Service " + rc.cluster.Name
+			reason = name + " has not joined yet; if this persists, check that it can reach Service " + o.cluster.Name
 		case raft == nil:
 		case raft.Servers[name] == nil:
-			reason = name + " has data but is not a Raft member; if this persists, run " + rc.replaceCommand(name)
+			reason = name + " has data but is not a Raft member; if this persists, run " + o.replaceCommand(name)
 		case !raft.Servers[name].Healthy:
 			reason = name + " is not replicating from the leader; if this persists, check the connections on port 8201"
 		}
@@ -258,6 +271,6 @@ func (rc *reconciliation) diagnoseNodes() string {
 }
 
 // replaceCommand returns the quoted command that replaces a pod's volume.
-func (rc *reconciliation) replaceCommand(pod string) string {
-	return fmt.Sprintf("`kubectl -n %s annotate pvc %s %s=yes`", rc.cluster.Namespace, render.PVCName(pod), AnnotationReplace)
+func (w workloadState) replaceCommand(pod string) string {
+	return fmt.Sprintf("`kubectl -n %s annotate pvc %s %s=yes`", w.cluster.Namespace, render.PVCName(pod), AnnotationReplace)
 }

@@ -93,50 +93,73 @@ func (rc *reconciliation) audience() string {
 	return "openbao/" + rc.cluster.Namespace + "/" + rc.cluster.Name
 }
 
+// connector connects to the cluster's OpenBao pods and verifies them with the CA in tls.
+type connector struct {
+	*reconciliation
+	tls tlsState
+}
+
+func newConnector(rc *reconciliation, tls tlsState) *connector {
+	return &connector{reconciliation: rc, tls: tls}
+}
+
 // newClient returns an unauthenticated client for one OpenBao pod.
-func (rc *reconciliation) newClient(pod string, timeout time.Duration) (*api.Client, error) {
+func (c *connector) newClient(pod string, timeout time.Duration) (*api.Client, error) {
 	roots := x509.NewCertPool()
-	if rc.tlsData == nil || !roots.AppendCertsFromPEM(rc.tlsData[certs.CA]) {
+	if c.tls.data == nil || !roots.AppendCertsFromPEM(c.tls.data[certs.CA]) {
 		return nil, errors.New("no CA certificate is available to verify the OpenBao node")
 	}
 	return baoclient.New(baoclient.Options{
-		Address:    fmt.Sprintf("https://%s:%d", render.PodHost(rc.cluster, pod), render.PortAPI),
+		Address:    fmt.Sprintf("https://%s:%d", render.PodHost(c.cluster, pod), render.PortAPI),
 		RootCAs:    roots,
-		ServerName: render.ServerName(rc.cluster),
-		Dial:       rc.dial,
+		ServerName: render.ServerName(c.cluster),
+		Dial:       c.dial,
 		Timeout:    timeout,
 	})
 }
 
 // newAuthenticatedClient returns a client for one pod that uses inline authentication: every
 // request carries the JWT, and OpenBao stores no token.
-func (rc *reconciliation) newAuthenticatedClient(ctx context.Context, pod string) (*api.Client, error) {
-	if err := rc.verifyIdentity(pod); err != nil {
+func (c *connector) newAuthenticatedClient(ctx context.Context, observed observedState, pod string) (*api.Client, error) {
+	if err := observed.verifyIdentity(pod); err != nil {
 		return nil, err
 	}
-	node, err := rc.newClient(pod, requestTimeout)
+	node, err := c.newClient(pod, requestTimeout)
 	if err != nil {
 		return nil, err
 	}
-	jwt, err := rc.tokenSource.token(ctx, rc.audience(), rc.now())
+	jwt, err := c.tokenSource.token(ctx, c.audience(), c.now())
 	if err != nil {
 		return nil, err
 	}
 	return baoclient.WithInlineAuth(node, "auth/"+authMount+"/login", map[string]string{"role": authRole, "jwt": jwt})
 }
 
+// newLeaderClient returns an authenticated client for the leader. observed.raft must not be nil.
+func (c *connector) newLeaderClient(ctx context.Context, observed observedState) (*api.Client, error) {
+	return c.newAuthenticatedClient(ctx, observed, observed.raft.Leader)
+}
+
+func (c *connector) readHealth(ctx context.Context, pod string) (*api.HealthResponse, error) {
+	node, err := c.newClient(pod, requestTimeout)
+	if err != nil {
+		return nil, err
+	}
+	return node.Sys().HealthWithContext(ctx)
+}
+
 // stepDown makes the leader give up leadership. sys/step-down does not support inline
 // authentication, so stepDown logs in for a batch token, which expires after a minute and is never
 // stored.
-func (rc *reconciliation) stepDown(ctx context.Context, pod string) error {
-	if err := rc.verifyIdentity(pod); err != nil {
+func (c *connector) stepDown(ctx context.Context, observed observedState, pod string) error {
+	if err := observed.verifyIdentity(pod); err != nil {
 		return err
 	}
-	node, err := rc.newClient(pod, requestTimeout)
+	node, err := c.newClient(pod, requestTimeout)
 	if err != nil {
 		return err
 	}
-	jwt, err := rc.tokenSource.token(ctx, rc.audience(), rc.now())
+	jwt, err := c.tokenSource.token(ctx, c.audience(), c.now())
 	if err != nil {
 		return err
 	}

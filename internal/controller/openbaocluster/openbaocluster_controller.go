@@ -107,12 +107,10 @@ type reconciliation struct {
 	cluster  *v1alpha1.OpenBaoCluster
 	writer   *apply.Writer
 	observed observedState
-	// tlsData is the data of the serving certificate's Secret, or nil if none is usable.
-	// reconcileTLS sets it.
-	tlsData map[string][]byte
-	// fallbackTLSSecret names the Secret that new pods mount while the one in the spec is unusable.
-	// reconcileTLS sets it.
-	fallbackTLSSecret string
+	// tls is set by reconcileTLS.
+	tls tlsState
+	// dependents is set by observe.
+	dependents dependentNodes
 	// seal is set by reconcileSealConfig. It is nil if a new pod might not unseal.
 	seal *validatedSeal
 	// initPhase is set by reconcileInitPlan and selects the behavior of reconcileInitialization.
@@ -130,6 +128,8 @@ type reconciliation struct {
 	// requeueAfter is the delay until the next reconciliation.
 	requeueAfter time.Duration
 }
+
+func (rc *reconciliation) connector() *connector { return newConnector(rc, rc.tls) }
 
 func (r *Reconciler) newReconciliation(c *v1alpha1.OpenBaoCluster) *reconciliation {
 	return &reconciliation{Reconciler: r, cluster: c, requeueAfter: resyncInterval, writer: &apply.Writer{
@@ -171,7 +171,9 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 // runSteps runs the reconciliation steps in order. From reconcileTLS on, errors are collected, so
 // that a failed step does not block the steps that do not depend on it.
 func (rc *reconciliation) runSteps(ctx context.Context) error {
-	if err := rc.observe(ctx); err != nil {
+	rc.dependents = rc.detectCircularDependency(ctx)
+	workloads, err := rc.observe(ctx)
+	if rc.observed = (observedState{workloadState: workloads}); err != nil {
 		return err
 	}
 	if rc.cluster.Spec.Paused {
@@ -191,7 +193,7 @@ func (rc *reconciliation) runSteps(ctx context.Context) error {
 	}
 	var errs []error
 	errs = append(errs, rc.reconcileTLS(ctx))
-	if rc.tlsData == nil && rc.observed.voters == nil {
+	if rc.tls.data == nil && rc.observed.voters == nil {
 		return errors.Join(errs...) // Pods cannot start without a certificate.
 	}
 	errs = append(errs, rc.reconcileRestartSafety(ctx))
@@ -220,8 +222,8 @@ func (rc *reconciliation) reconcilePaused(ctx context.Context) error {
 	if err := errors.Join(rc.reconcileExternalCertificate(ctx), rc.loadPreviousTLSSecrets(ctx)); err != nil {
 		return err
 	}
-	rc.observeRaft(ctx)
-	rc.cluster.Status.Members = rc.observedMembers()
+	rc.observed = rc.connector().observeRaft(ctx, rc.observed.workloadState)
+	rc.cluster.Status.Members = rc.observed.members()
 	rc.setRaftStatus(decide.Step{Converged: true}) // No change is planned while the cluster is paused.
 	return errors.Join(rc.reconcileSealConfig(ctx), rc.reconcilePrerequisites(ctx), rc.reconcileBackups(ctx))
 }

@@ -55,6 +55,7 @@ func newTestReconciliation(t *testing.T, c *v1alpha1.OpenBaoCluster, objects ...
 			LabelValue: c.Name,
 			Owner:      metav1.OwnerReference{UID: c.UID, Controller: new(true)},
 		}}
+	rc.resetObserved()
 	rc.refreshCluster(t)
 	return rc
 }
@@ -242,7 +243,7 @@ func TestResizeFailureDoesNotBlockVolumeRetention(t *testing.T) {
 	restored := original.DeepCopy()
 	restored.Name, restored.Spec.VolumeName = "data-bao-1", "b"
 	rc := newTestReconciliation(t, c, original, restored)
-	if err := errors.Join(rc.observe(t.Context()), rc.reconcileStorage(t.Context())); err != nil {
+	if err := errors.Join(rc.refreshWorkloads(t.Context()), rc.reconcileStorage(t.Context())); err != nil {
 		t.Fatal(err)
 	}
 	if err := rc.client.Get(t.Context(), client.ObjectKeyFromObject(restored), restored); err != nil ||
@@ -256,7 +257,7 @@ func TestObserveIgnoresUnrelatedObjectsWithClusterLabel(t *testing.T) {
 		&corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Name: "bao-snapshots"}},
 		&corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Name: "mine"}},
 		&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "debug"}})
-	if err := rc.observe(t.Context()); err != nil {
+	if err := rc.refreshWorkloads(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if len(rc.observed.pvcs)+len(rc.observed.pods) > 0 {
@@ -286,7 +287,7 @@ func TestInterruptedVolumeReplacementResumes(t *testing.T) {
 		rc.observed.pvcs = map[string]*corev1.PersistentVolumeClaim{"data-bao-0": {},
 			"data-bao-1": {ObjectMeta: metav1.ObjectMeta{Name: "data-bao-1",
 				DeletionTimestamp: new(metav1.Now()), Annotations: map[string]string{AnnotationReplace: "yes"}}}}
-		if got := decide.Next(rc.membershipState()); got.Action != decide.DeleteVolume || got.Ordinal != 1 {
+		if got := decide.Next(rc.observed.membershipState(rc.revisions, rc.restartsBlocked)); got.Action != decide.DeleteVolume || got.Ordinal != 1 {
 			t.Errorf("%s: step = %+v, want DeleteVolume for node 1", name, got)
 		}
 	}
@@ -342,13 +343,16 @@ func TestFinalizerIsNotAddedDuringDeletion(t *testing.T) {
 
 func TestOwnershipConflictKeepsInitializedClusterAvailable(t *testing.T) {
 	pvc := &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Name: "data-bao-0"}}
-	rc := newTestReconciliation(t, &v1alpha1.OpenBaoCluster{}, pvc)
+	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "bao-0"}}
+	pod.Status.Conditions = []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionTrue}}
+	rc := newTestReconciliation(t, &v1alpha1.OpenBaoCluster{}, pvc, pod)
 	if err := rc.client.Create(t.Context(), &corev1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: "keys", Name: "bao"}}); err != nil {
 		t.Fatal(err)
 	}
 	rc.stubToken()
 	rc.observed.pvcs = map[string]*corev1.PersistentVolumeClaim{pvc.Name: pvc}
-	rc.observed.raft = &api.AutopilotState{Leader: "bao-0"}
+	rc.observed.pods = map[string]*corev1.Pod{pod.Name: pod}
+	rc.serveOpenBao(t, respondWith(`{"data":{"leader":"bao-0"}}`))
 	err := rc.reconcileWorkloads(t.Context())
 	if _, ok := errors.AsType[*apply.OwnershipError](err); !ok {
 		t.Errorf("reconcileWorkloads() = %v, want an ownership error", err)
@@ -372,7 +376,7 @@ func TestRestartWaitsForLastContactThreshold(t *testing.T) {
 			}}}}
 			rc.observed.raft.Voters = append(rc.observed.raft.Voters, name)
 		}
-		if got := decide.Next(rc.membershipState()); got.Action != want {
+		if got := decide.Next(rc.observed.membershipState(rc.revisions, rc.restartsBlocked)); got.Action != want {
 			t.Errorf("threshold %s: step = %+v, want action %q", threshold, got, want)
 		}
 	}

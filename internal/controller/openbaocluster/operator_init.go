@@ -28,7 +28,7 @@ func (rc *reconciliation) usesOperatorInit() bool {
 // reconcileOperatorInit initializes a cluster in Operator mode by calling sys/init on its only pod.
 // The root token is stored in a Secret and never appears in errors or logs.
 func (rc *reconciliation) reconcileOperatorInit(ctx context.Context, pod string) error {
-	node, err := rc.newClient(pod, requestTimeout)
+	node, err := rc.connector().newClient(pod, requestTimeout)
 	if err != nil {
 		return err
 	}
@@ -76,7 +76,7 @@ func (rc *reconciliation) reconcileOperatorInit(ctx context.Context, pod string)
 func (rc *reconciliation) initAndStoreRootToken(ctx context.Context, pod string) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*initTimeout)
 	defer cancel()
-	node, err := rc.newClient(pod, initTimeout)
+	node, err := rc.connector().newClient(pod, initTimeout)
 	if err != nil {
 		return err
 	}

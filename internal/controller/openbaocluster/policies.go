@@ -111,17 +111,17 @@ func (rc *reconciliation) reconcilePolicies(ctx context.Context) {
 // returns nil while OpenBao is unavailable.
 func (rc *reconciliation) newPolicyClient(ctx context.Context) *api.Client {
 	if rc.observed.raft == nil && rc.observed.health == nil { // An earlier step failed before it observed OpenBao.
-		rc.observeRaft(ctx)
+		rc.observed = rc.connector().observeRaft(ctx, rc.observed.workloadState)
 	}
 	var pods []string
 	switch {
 	case rc.observed.raft != nil:
 		pods = []string{rc.observed.raft.Leader}
 	case isPermanentError(rc.observed.raftErr):
-		pods = rc.readyVotersActiveFirst()
+		pods = rc.observed.readyVotersActiveFirst()
 	}
 	for _, pod := range pods {
-		if node, err := rc.newAuthenticatedClient(ctx, pod); err == nil {
+		if node, err := rc.connector().newAuthenticatedClient(ctx, rc.observed, pod); err == nil {
 			return node
 		}
 	}

@@ -103,7 +103,7 @@ func (rc *reconciliation) reconcileRestartSafety(ctx context.Context) error {
 	if !rc.cluster.Status.Initialized {
 		return nil
 	}
-	if notAfter, _ := certs.ValidateServing(rc.tlsData, render.ServerName(rc.cluster), rc.now()); notAfter.IsZero() {
+	if notAfter, _ := certs.ValidateServing(rc.tls.data, render.ServerName(rc.cluster), rc.now()); notAfter.IsZero() {
 		rc.blockRestarts("the serving certificate is unusable; see the TLSReady condition")
 	}
 	return rc.reconcileSealConfig(ctx)
@@ -158,7 +158,7 @@ func (rc *reconciliation) recordCertificates(ctx context.Context, adminExpiry ti
 			certificates = append(certificates, v1alpha1.CertificateStatus{Name: name, NotAfter: metav1.NewTime(expiry)})
 		}
 	}
-	leafExpiry, caExpiry := certs.ServingExpiry(rc.tlsData, rc.now())
+	leafExpiry, caExpiry := certs.ServingExpiry(rc.tls.data, rc.now())
 	add(certificateServing, leafExpiry)
 	add(certificateCA, caExpiry)
 	add(certificateAdminCA, adminExpiry)
@@ -210,7 +210,7 @@ func (rc *reconciliation) readAdminCAExpiry(ctx context.Context) (time.Time, err
 	if rc.observed.raft == nil {
 		return recorded, nil
 	}
-	leader, err := rc.newAuthenticatedClient(ctx, rc.observed.raft.Leader)
+	leader, err := rc.connector().newLeaderClient(ctx, rc.observed)
 	if err != nil {
 		return recorded, err
 	}

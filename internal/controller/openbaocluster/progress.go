@@ -31,7 +31,7 @@ func (rc *reconciliation) findStalledCondition() *metav1.Condition {
 	}
 	for _, status := range []metav1.ConditionStatus{metav1.ConditionFalse, metav1.ConditionUnknown} {
 		for _, c := range rc.cluster.Status.Conditions {
-			if c.Status == status && isWaiting(c) && rc.now().Sub(rc.lastProgressTime(c)) > rc.progressDeadline() {
+			if c.Status == status && isWaiting(c) && rc.now().Sub(rc.observed.lastProgressTime(c)) > rc.progressDeadline() {
 				return &c
 			}
 		}
@@ -41,9 +41,9 @@ func (rc *reconciliation) findStalledCondition() *metav1.Condition {
 
 // lastProgressTime returns the start of a condition's current wait. Each new pod counts as
 // progress, so that the deadline applies to one node of a rollout instead of all of them.
-func (rc *reconciliation) lastProgressTime(c metav1.Condition) time.Time {
+func (w workloadState) lastProgressTime(c metav1.Condition) time.Time {
 	latest := c.LastTransitionTime.Time
-	for _, pod := range rc.observed.pods {
+	for _, pod := range w.pods {
 		if pod.CreationTimestamp.After(latest) {
 			latest = pod.CreationTimestamp.Time
 		}

@@ -66,14 +66,14 @@ func (rc *reconciliation) hasRaftChanged(ctx context.Context) (bool, error) {
 	if len(status.Members) < 2 || status.Voters == nil {
 		return false, nil
 	}
-	if err := rc.observeWorkloads(ctx, rc.client); err != nil {
+	workloads, err := rc.observe(ctx)
+	if err != nil {
 		return false, err
 	}
 	secret, err := rc.getSecret(ctx, render.TLSSecretName(rc.cluster))
 	if err != nil {
 		return false, err
 	}
-	rc.tlsData = secret.Data
-	rc.observeRaft(ctx)
-	return rc.observed.raft == nil || !slices.Equal(rc.observedMembers(), status.Members), nil
+	observed := newConnector(rc, tlsState{data: secret.Data}).observeRaft(ctx, workloads)
+	return observed.raft == nil || !slices.Equal(observed.members(), status.Members), nil
 }

@@ -20,16 +20,16 @@ func (rc *reconciliation) reconcileReadReplicaRemoval(ctx context.Context) error
 	}
 	for name, pvc := range rc.observed.pvcs {
 		pod := name[len(render.PVCName("")):]
-		replace := isMarkedForReplacement(pvc) && rc.readReplicaOrdinal(pod) >= 0
-		if rc.isPVCPresent(pvc) && (rc.isScaledDownReplica(pod) || replace) {
+		replace := isMarkedForReplacement(pvc) && rc.observed.readReplicaOrdinal(pod) >= 0
+		if rc.observed.isPVCPresent(pvc) && (rc.observed.isScaledDownReplica(pod) || replace) {
 			rc.requeueSoon()
-			if err := rc.deleteVolumeAndPod(ctx, pod); err != nil {
+			if err := rc.deleteVolumeAndPod(ctx, rc.observed.workloadState, pod); err != nil {
 				return err
 			}
 		}
 	}
 	for id := range rc.observed.raft.Servers {
-		if !rc.isScaledDownReplica(id) || rc.observed.pvcs[render.PVCName(id)] != nil {
+		if !rc.observed.isScaledDownReplica(id) || rc.observed.pvcs[render.PVCName(id)] != nil {
 			continue
 		}
 		rc.requeueSoon()
@@ -41,7 +41,7 @@ func (rc *reconciliation) reconcileReadReplicaRemoval(ctx context.Context) error
 }
 
 func (rc *reconciliation) removePeer(ctx context.Context, id string) error {
-	leader, err := rc.newAuthenticatedClient(ctx, rc.observed.raft.Leader)
+	leader, err := rc.connector().newLeaderClient(ctx, rc.observed)
 	if err == nil {
 		_, err = leader.Logical().WriteWithContext(ctx, "sys/storage/raft/remove-peer", map[string]any{"server_id": id})
 	}
@@ -53,8 +53,8 @@ func (rc *reconciliation) removePeer(ctx context.Context, id string) error {
 }
 
 // readReplicaOrdinal returns the ordinal of a read replica pod, or -1 for any other name.
-func (rc *reconciliation) readReplicaOrdinal(pod string) int {
-	number, ok := strings.CutPrefix(pod, render.ReadReplicasName(rc.cluster)+"-")
+func (w workloadState) readReplicaOrdinal(pod string) int {
+	number, ok := strings.CutPrefix(pod, render.ReadReplicasName(w.cluster)+"-")
 	n, err := strconv.Atoi(number)
 	if !ok || err != nil {
 		return -1
@@ -63,6 +63,6 @@ func (rc *reconciliation) readReplicaOrdinal(pod string) int {
 }
 
 // isScaledDownReplica reports whether a read replica is no longer desired and its pod is deleted.
-func (rc *reconciliation) isScaledDownReplica(pod string) bool {
-	return rc.readReplicaOrdinal(pod) >= int(rc.cluster.Spec.ReadReplicas.Replicas) && rc.observed.pods[pod] == nil
+func (w workloadState) isScaledDownReplica(pod string) bool {
+	return w.readReplicaOrdinal(pod) >= int(w.cluster.Spec.ReadReplicas.Replicas) && w.pods[pod] == nil
 }

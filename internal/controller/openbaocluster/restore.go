@@ -158,7 +158,7 @@ func (rc *reconciliation) reconcileRestorePod(ctx context.Context, name string) 
 	pod, pvc := rc.observed.pods[name], rc.observed.pvcs[render.PVCName(name)]
 	switch {
 	case pod == nil || pvc == nil:
-		rc.markInitializing("Waiting for pod %s and its volume%s.", name, rc.podProblemSuffix())
+		rc.markInitializing("Waiting for pod %s and its volume%s.", name, rc.observed.podProblemSuffix())
 		return true, nil
 	case pvc.Annotations[annotationRestoring] == "":
 		return true, rc.writer.Annotate(ctx, pvc, annotationRestoring, "true")

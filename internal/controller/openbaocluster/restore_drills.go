@@ -119,7 +119,7 @@ func (rc *reconciliation) startDrill(ctx context.Context) (problem string, err e
 	if err != nil {
 		return "", err
 	}
-	leader, err := rc.newAuthenticatedClient(ctx, rc.observed.raft.Leader)
+	leader, err := rc.connector().newLeaderClient(ctx, rc.observed)
 	if err != nil {
 		return "", err
 	}

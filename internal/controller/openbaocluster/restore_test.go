@@ -19,9 +19,10 @@ import (
 // newRestoreFixture is like newBackupFixture, but the cluster is not initialized.
 func newRestoreFixture(t *testing.T, objects ...client.Object) *backupFixture {
 	f := newBackupFixture(t, objects...)
-	f.cluster.Status, f.observed = v1alpha1.OpenBaoClusterStatus{}, observedState{}
+	f.cluster.Status = v1alpha1.OpenBaoClusterStatus{}
+	f.resetObserved()
 	f.must(f.client.Update(t.Context(), f.cluster))
-	f.must(f.observe(t.Context()))
+	f.must(f.refreshWorkloads(t.Context()))
 	return f
 }
 
@@ -109,7 +110,7 @@ func (f *backupFixture) setClusterID(clusterID string) {
 func (f *backupFixture) expectInitState(pods int, initialized bool) {
 	f.t.Helper()
 	for i := 0; i < 4 && !f.cluster.Status.Initialized; i++ {
-		f.must(f.observe(f.t.Context()))
+		f.must(f.refreshWorkloads(f.t.Context()))
 		f.must(f.reconcileInitialization(f.t.Context()))
 	}
 	if len(f.observed.pods) != pods || f.cluster.Status.Initialized != initialized {
@@ -135,7 +136,7 @@ func TestRestoreRestartsPodOnceAfterLoadingBackup(t *testing.T) {
 
 			f.startFirstPod("second", backupClusterID)
 			f.expectInitState(1, true)
-			f.must(f.observe(t.Context()))
+			f.must(f.refreshWorkloads(t.Context()))
 			if wait := f.checkInterruptedRestore(false); wait != nil {
 				t.Errorf("the restored volume cannot be reused: %s", wait.message)
 			}

@@ -68,15 +68,16 @@ func (rc *reconciliation) isRolledOut() bool {
 // reconcileRevisions sets rc.revisions and their status fields. It makes update the last good
 // revision once that is proven.
 func (rc *reconciliation) reconcileRevisions(ctx context.Context, update render.Revision) error {
-	rc.revisions = revisions{update: update, lastGood: rc.recordedLastGood()}
+	rc.revisions = revisions{update: update, lastGood: rc.observed.recordedLastGood()}
 	if rc.revisions.isUnproven() {
 		// A stale cache could hide the pod that is already trying the revision.
-		if err := rc.observeWorkloads(ctx, rc.apiReader); err != nil {
+		var err error
+		if rc.observed.workloadState, err = rc.readWorkloads(ctx, rc.apiReader, rc.observed.workloadState); err != nil {
 			return err
 		}
-		rc.revisions.lastGood = rc.recordedLastGood()
+		rc.revisions.lastGood = rc.observed.recordedLastGood()
 	}
-	if rc.isUpdateProven() || rc.cluster.Annotations[annotationAcceptRevision] == update.Name {
+	if rc.observed.isUpdateProven(rc.revisions) || rc.cluster.Annotations[annotationAcceptRevision] == update.Name {
 		rc.revisions.lastGood = &update
 	}
 	rc.cluster.Status.UpdateRevision, rc.cluster.Status.LastGoodRevision = update.Name, ""
@@ -86,31 +87,31 @@ func (rc *reconciliation) reconcileRevisions(ctx context.Context, update render.
 	return nil
 }
 
-func (rc *reconciliation) recordedLastGood() *render.Revision {
-	return cmp.Or(render.LastGoodRevision(rc.observed.voters), render.LastGoodRevision(rc.observed.readReplicas))
+func (w workloadState) recordedLastGood() *render.Revision {
+	return cmp.Or(render.LastGoodRevision(w.voters), render.LastGoodRevision(w.readReplicas))
 }
 
 // isUpdateProven reports whether the leader runs the desired revision. A healthy standby is not
 // proof, because some faults appear only when a node becomes active.
-func (rc *reconciliation) isUpdateProven() bool {
-	if rc.observed.raft == nil {
+func (o observedState) isUpdateProven(revisions revisions) bool {
+	if o.raft == nil {
 		return false
 	}
-	leader := rc.observed.pods[rc.observed.raft.Leader]
-	if leader == nil || !rc.revisions.isUpdated(leader.ObjectMeta) {
+	leader := o.pods[o.raft.Leader]
+	if leader == nil || !revisions.isUpdated(leader.ObjectMeta) {
 		return false
 	}
-	if rc.revisions.lastGood == nil {
+	if revisions.lastGood == nil {
 		return true
 	}
 	// A newer leader may have migrated the data, so no pod may return to the older version.
-	isNewer := isOlderVersion(rc.revisions.lastGood.Version(), rc.reportedVersion(leader))
-	return (isNewer || rc.isPodStable(leader)) && !rc.isVersionUnverified(leader)
+	isNewer := isOlderVersion(revisions.lastGood.Version(), o.reportedVersion(leader))
+	return (isNewer || o.isPodStable(leader)) && !o.isVersionUnverified(leader, revisions)
 }
 
 // selectTemplates chooses the revision from which each StatefulSet creates pods.
 func (rc *reconciliation) selectTemplates(desired *render.DesiredState, step decide.Step) {
-	templates := decide.NextTemplates(rc.membershipState(), step, decide.Templates{
+	templates := decide.NextTemplates(rc.observed.membershipState(rc.revisions, rc.restartsBlocked), step, decide.Templates{
 		Voters:       rc.revisions.hasUpdatedTemplate(rc.observed.voters),
 		ReadReplicas: rc.revisions.hasUpdatedTemplate(rc.observed.readReplicas),
 	})
@@ -118,25 +119,25 @@ func (rc *reconciliation) selectTemplates(desired *render.DesiredState, step dec
 }
 
 // reportedVersion returns the version that a pod reports, or an empty string.
-func (rc *reconciliation) reportedVersion(pod *corev1.Pod) string {
-	if health := rc.observed.health[pod.Name]; health != nil {
+func (o observedState) reportedVersion(pod *corev1.Pod) string {
+	if health := o.health[pod.Name]; health != nil {
 		return health.Version
 	}
 	return ""
 }
 
-func (rc *reconciliation) hasWrongVersion(pod *corev1.Pod) bool {
-	return decide.IsDifferentRelease(rc.reportedVersion(pod), pod.Annotations[render.AnnotationVersion])
+func (o observedState) hasWrongVersion(pod *corev1.Pod) bool {
+	return decide.IsDifferentRelease(o.reportedVersion(pod), pod.Annotations[render.AnnotationVersion])
 }
 
-func (rc *reconciliation) isVersionUnverified(pod *corev1.Pod) bool {
-	return rc.hasWrongVersion(pod) || rc.revisions.isUnproven() && rc.reportedVersion(pod) == ""
+func (o observedState) isVersionUnverified(pod *corev1.Pod, revisions revisions) bool {
+	return o.hasWrongVersion(pod) || revisions.isUnproven() && o.reportedVersion(pod) == ""
 }
 
 // findPod returns the first pod, in name order, that satisfies predicate, or nil.
-func (rc *reconciliation) findPod(predicate func(*corev1.Pod) bool) *corev1.Pod {
-	for _, name := range slices.Sorted(maps.Keys(rc.observed.pods)) {
-		if pod := rc.observed.pods[name]; predicate(pod) {
+func (w workloadState) findPod(predicate func(*corev1.Pod) bool) *corev1.Pod {
+	for _, name := range slices.Sorted(maps.Keys(w.pods)) {
+		if pod := w.pods[name]; predicate(pod) {
 			return pod
 		}
 	}
@@ -146,26 +147,28 @@ func (rc *reconciliation) findPod(predicate func(*corev1.Pod) bool) *corev1.Pod 
 // setRolloutStatus sets the UpToDate condition.
 func (rc *reconciliation) setRolloutStatus(step decide.Step) {
 	upgrade, transfer := rc.cluster.Status.Upgrade, rc.cluster.Status.LeaderTransfer
-	outdated := rc.findPod(func(pod *corev1.Pod) bool { return !rc.revisions.isUpdated(pod.ObjectMeta) })
-	mismatched := rc.findPod(func(pod *corev1.Pod) bool { return rc.revisions.isUpdated(pod.ObjectMeta) && rc.hasWrongVersion(pod) })
+	outdated := rc.observed.findPod(func(pod *corev1.Pod) bool { return !rc.revisions.isUpdated(pod.ObjectMeta) })
+	mismatched := rc.observed.findPod(func(pod *corev1.Pod) bool {
+		return rc.revisions.isUpdated(pod.ObjectMeta) && rc.observed.hasWrongVersion(pod)
+	})
 	switch {
 	case rc.upgradeBlocked != nil:
 		rc.markFalse(v1alpha1.ConditionUpToDate, reasonUpgradeBlocked, "%s.", capitalize(rc.upgradeBlocked.Error()))
 	case mismatched != nil:
 		rc.markFalse(v1alpha1.ConditionUpToDate, reasonVersionMismatch,
 			"%s runs OpenBao %s from image %s, but %s was requested. Correct spec.image or spec.version; see docs/openbao/upgrade.md.",
-			mismatched.Name, rc.reportedVersion(mismatched), mismatched.Annotations[render.AnnotationImage],
+			mismatched.Name, rc.observed.reportedVersion(mismatched), mismatched.Annotations[render.AnnotationImage],
 			mismatched.Annotations[render.AnnotationVersion])
-	case rc.hasLeaderTransferFailed():
+	case hasLeaderTransferFailed(rc.cluster):
 		rc.markFalse(v1alpha1.ConditionUpToDate, reasonLeaderTransferFailed,
 			"%s stepped down, but no other voter became the active node, so the last good revision stays in use. "+
 				"Check the voters' logs, then correct or revert the spec; see docs/openbao/upgrade.md.", transfer.From)
-	case upgrade != nil && rc.cluster.Spec.Snapshots != nil && !rc.isSpecVersionDeployed():
+	case upgrade != nil && rc.cluster.Spec.Snapshots != nil && !rc.observed.isSpecVersionDeployed():
 		rc.markFalse(v1alpha1.ConditionUpToDate, reasonProgressing, "The upgrade to %s is waiting for snapshot Job %s-%s.",
 			upgrade.To, render.SnapshotCronJobName(rc.cluster), upgrade.Snapshot)
 	case upgrade != nil || outdated != nil || rc.revisions.isUnproven():
 		rc.markFalse(v1alpha1.ConditionUpToDate, reasonProgressing,
-			"A rollout is in progress: %s%s.", cmp.Or(step.Message, "preparing the new revision"), rc.podProblemSuffix())
+			"A rollout is in progress: %s%s.", cmp.Or(step.Message, "preparing the new revision"), rc.observed.podProblemSuffix())
 	default:
 		rc.markTrue(v1alpha1.ConditionUpToDate, reasonRolledOut, "All pods have revision %s.", rc.revisions.update.Name)
 	}

@@ -46,7 +46,7 @@ func newDeployedReconciliation(t *testing.T) *reconciliation {
 			t.Fatal(err)
 		}
 	}
-	if err := rc.observeWorkloads(t.Context(), rc.client); err != nil {
+	if err := rc.refreshWorkloads(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	rc.observed.raft, rc.revisions = raft, revisions{update: revision, lastGood: &revision}
@@ -69,7 +69,7 @@ func TestRevisionIsProvenByLeaderWithRequestedVersion(t *testing.T) {
 		rc.revisions.update = render.NewRevision(rc.cluster, render.DesiredState{})
 		rc.observed.pods[c.pod].Annotations = rc.revisions.update.Voter.Annotations
 		rc.observed.health = map[string]*healthResult{c.pod: {HealthResponse: api.HealthResponse{Version: c.reported}}}
-		if got := rc.isUpdateProven(); got != c.proven {
+		if got := rc.observed.isUpdateProven(rc.revisions); got != c.proven {
 			t.Errorf("%s reports %q: proven = %t, want %t", c.pod, c.reported, got, c.proven)
 		}
 		rc.setRolloutStatus(decide.Step{})
@@ -153,7 +153,7 @@ func TestPruningKeepsLastGoodConfiguration(t *testing.T) {
 	rc := newDeployedReconciliation(t)
 	rc.cluster.Spec.Metrics = true
 	rc.revisions.update = render.NewRevision(rc.cluster, render.DesiredState{})
-	rc.observed = observedState{}
+	rc.resetObserved()
 	key := objectKey("keys", render.ServerConfigMapName(rc.cluster, rc.revisions.lastGood.Config))
 	for _, wantKept := range []bool{true, false} {
 		if err := rc.pruneServerConfigs(t.Context()); err != nil {
@@ -180,16 +180,16 @@ func TestClusterIDChangesOnlyWithMajorityOfOriginalVolumes(t *testing.T) {
 		rc := newDeployedReconciliation(t)
 		rc.stubToken()
 		ids := map[string]string{"bao-1": "original", "bao-2": "original"}
-		for _, pod := range rc.voterPodNames()[:c.pods] {
+		for _, pod := range rc.observed.voterPodNames()[:c.pods] {
 			ids[pod] = "other"
 			if c.newVolumes {
 				rc.observed.pvcs[render.PVCName(pod)].UID = "new"
 			}
 		}
 		rc.stubOpenBao(t, func(pod string) string { return fmt.Sprintf(`{"initialized":true,"cluster_id":%q}`, ids[pod]) })
-		rc.observeRaft(t.Context())
+		rc.observed = rc.connector().observeRaft(t.Context(), rc.observed.workloadState)
 		for pod, id := range ids {
-			if _, err := rc.newAuthenticatedClient(t.Context(), pod); (err == nil) != (id == c.want) {
+			if _, err := rc.connector().newAuthenticatedClient(t.Context(), rc.observed, pod); (err == nil) != (id == c.want) {
 				t.Errorf("%s: authenticating to %s with ID %s: %v, want success only for ID %s", c.name, pod, id, err, c.want)
 			}
 		}
@@ -200,7 +200,7 @@ func TestOnlyYesReplacesVolume(t *testing.T) {
 	for value, want := range map[string]decide.Action{"yes": decide.RemovePeer, "no": decide.NoAction, "false": decide.NoAction} {
 		rc := newDeployedReconciliation(t)
 		rc.observed.pvcs["data-bao-1"].Annotations = map[string]string{AnnotationReplace: value}
-		if got := decide.Next(rc.membershipState()); got.Action != want {
+		if got := decide.Next(rc.observed.membershipState(rc.revisions, rc.restartsBlocked)); got.Action != want {
 			t.Errorf("replace=%s: step = %+v, want action %q", value, got, want)
 		}
 	}
@@ -257,14 +257,14 @@ func TestOnlyUnscheduledPodWithoutPVCIsDeleted(t *testing.T) {
 	}
 	rc := newTestReconciliation(t, &v1alpha1.OpenBaoCluster{}, newPod("bao-0", ""), newPod("bao-1", "node"), newPod("bao-2", ""),
 		&corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Name: "data-bao-2"}})
-	if err := rc.observe(t.Context()); err != nil {
+	if err := rc.refreshWorkloads(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	rc.observed.pvcs = nil // The cache does not contain the new PVC yet.
-	if err := errors.Join(rc.deletePodsWithoutPVC(t.Context()), rc.observe(t.Context())); err != nil {
+	if err := errors.Join(rc.deletePodsWithoutPVC(t.Context()), rc.refreshWorkloads(t.Context())); err != nil {
 		t.Fatal(err)
 	}
-	if got, want := rc.voterPodNames(), []string{"bao-1", "bao-2"}; !slices.Equal(got, want) {
+	if got, want := rc.observed.voterPodNames(), []string{"bao-1", "bao-2"}; !slices.Equal(got, want) {
 		t.Errorf("remaining pods = %v, want %v", got, want)
 	}
 }

@@ -91,7 +91,7 @@ func (rc *reconciliation) recordSealStatus(ctx context.Context) {
 }
 
 func (rc *reconciliation) recordReportedSeal(ctx context.Context, pod string) error {
-	node, err := rc.newClient(pod, requestTimeout)
+	node, err := rc.connector().newClient(pod, requestTimeout)
 	if err != nil {
 		return err
 	}
@@ -132,7 +132,7 @@ func (rc *reconciliation) reconcileRewrap(ctx context.Context) error {
 }
 
 func (rc *reconciliation) rotateRootKey(ctx context.Context) error {
-	leader, err := rc.newAuthenticatedClient(ctx, rc.observed.raft.Leader)
+	leader, err := rc.connector().newLeaderClient(ctx, rc.observed)
 	if err != nil {
 		return err
 	}
@@ -148,7 +148,7 @@ func (rc *reconciliation) rotateRootKey(ctx context.Context) error {
 }
 
 func (rc *reconciliation) isSealRolledOut() bool {
-	return rc.isRolledOut() && rc.findPod(func(pod *corev1.Pod) bool {
+	return rc.isRolledOut() && rc.observed.findPod(func(pod *corev1.Pod) bool {
 		return pod.Annotations[render.AnnotationSealKey] != rc.cluster.Spec.Seal.Static.Key
 	}) == nil
 }
@@ -179,7 +179,7 @@ func (rc *reconciliation) reconcileSealBackup(ctx context.Context) error {
 	case static.PreviousKey == "" && !rc.hasSnapshotWithOldSealKey():
 		rc.markTrue(v1alpha1.ConditionSealReady, reasonSealValid, "OpenBao uses seal key %s, which matches Secret %s.",
 			static.Key, static.SecretName)
-	case slices.Contains(rc.sealKeysInUse(), static.PreviousKey): // A rotation is being reverted.
+	case slices.Contains(rc.observed.sealKeysInUse(), static.PreviousKey): // A rotation is being reverted.
 		rc.markRotating("all nodes to be healthy with the new key")
 	case c.Spec.Snapshots == nil:
 		rc.markTrue(v1alpha1.ConditionSealReady, reasonSealKeyNotBackedUp,

@@ -64,7 +64,7 @@ func (rc *reconciliation) checkSealType() *initWait {
 		return newInitWait(reasonSpecInvalid, "%s.", capitalize(err.Error()))
 	}
 	// Compare configurations, because a plugin's name can differ from the type that OpenBao reports.
-	lastGood := rc.recordedLastGood()
+	lastGood := rc.observed.recordedLastGood()
 	if lastGood == nil {
 		return nil
 	}
@@ -95,8 +95,8 @@ func (rc *reconciliation) checkStaticSeal(ctx context.Context, static *v1alpha1.
 		}
 		fingerprints[id] = digest(string(data[id]))
 	}
-	status := rc.recordedSeal()
-	for _, id := range rc.sealKeysInUse() {
+	status := rc.observed.recordedSeal()
+	for _, id := range rc.observed.sealKeysInUse() {
 		switch recorded := status.Fingerprints[id]; {
 		case fingerprints[id] == "":
 			return nil, newInitWait(reasonSealKeyInUse,
@@ -111,12 +111,12 @@ func (rc *reconciliation) checkStaticSeal(ctx context.Context, static *v1alpha1.
 
 // recordedSeal returns status.seal, or only the saved fingerprints if the status was lost. It returns
 // nil if neither exists.
-func (rc *reconciliation) recordedSeal() *v1alpha1.SealStatus {
-	if rc.cluster.Status.Seal != nil || rc.observed.voters == nil {
-		return rc.cluster.Status.Seal
+func (w workloadState) recordedSeal() *v1alpha1.SealStatus {
+	if w.cluster.Status.Seal != nil || w.voters == nil {
+		return w.cluster.Status.Seal
 	}
 	saved := &v1alpha1.SealStatus{}
-	if json.Unmarshal([]byte(rc.observed.voters.Annotations[annotationSealFingerprints]), &saved.Fingerprints) != nil {
+	if json.Unmarshal([]byte(w.voters.Annotations[annotationSealFingerprints]), &saved.Fingerprints) != nil {
 		return nil
 	}
 	return saved
@@ -141,18 +141,18 @@ func (rc *reconciliation) saveSealFingerprints(ctx context.Context) error {
 
 // sealKeysInUse returns the IDs of the static keys that may wrap the root key. They include the current
 // key of every pod, because a new leader rewraps the root key by itself if recovery keys exist.
-func (rc *reconciliation) sealKeysInUse() []string {
-	status := rc.recordedSeal()
+func (w workloadState) sealKeysInUse() []string {
+	status := w.recordedSeal()
 	if status == nil {
 		return nil // No configuration is known to work, so allow corrections.
 	}
 	ids := []string{status.KeyID}
 	// The pod that rewrapped the root key may be gone, and its replacement sealed with the last good
 	// revision. No key can be ruled out until there is a leader again.
-	if meta.IsStatusConditionFalse(rc.cluster.Status.Conditions, v1alpha1.ConditionAvailable) && rc.hasUnprovenSealKey() {
+	if meta.IsStatusConditionFalse(w.cluster.Status.Conditions, v1alpha1.ConditionAvailable) && w.hasUnprovenSealKey() {
 		ids = slices.AppendSeq(ids, maps.Keys(status.Fingerprints))
 	}
-	for _, pod := range rc.observed.pods {
+	for _, pod := range w.pods {
 		ids = append(ids, pod.Annotations[render.AnnotationSealKey])
 		if status.KeyID == "" {
 			ids = append(ids, pod.Annotations[render.AnnotationPreviousSealKey])
@@ -163,12 +163,12 @@ func (rc *reconciliation) sealKeysInUse() []string {
 }
 
 // hasUnprovenSealKey reports whether a key was configured that the last good revision lacks.
-func (rc *reconciliation) hasUnprovenSealKey() bool {
-	lastGood := rc.recordedLastGood()
+func (w workloadState) hasUnprovenSealKey() bool {
+	lastGood := w.recordedLastGood()
 	if lastGood == nil {
 		return false
 	}
-	for id := range rc.recordedSeal().Fingerprints {
+	for id := range w.recordedSeal().Fingerprints {
 		if id != lastGood.Voter.Annotations[render.AnnotationSealKey] && id != lastGood.Voter.Annotations[render.AnnotationPreviousSealKey] {
 			return true
 		}

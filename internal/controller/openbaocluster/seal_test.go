@@ -172,7 +172,7 @@ func TestUnusableSealBlocksRestarts(t *testing.T) {
 			f.expectSeal(metav1.ConditionFalse, test.reason, 0)
 			f.summarizeStatus(nil)
 			f.expectCondition(t, v1alpha1.ConditionDegraded, metav1.ConditionTrue, test.reason)
-			if f.membershipState().Blocked == "" {
+			if f.observed.membershipState(f.revisions, f.restartsBlocked).Blocked == "" {
 				t.Error("restarts are not blocked")
 			}
 		})
@@ -198,7 +198,7 @@ func TestOverwrittenSealKeyIsDetectedAfterStatusLoss(t *testing.T) {
 func TestUnusableCertificateBlocksRestarts(t *testing.T) {
 	f := newSealFixture(t)
 	before := f.restartsBlocked
-	f.tlsData[certs.Key] = []byte("invalid")
+	f.tls.data[certs.Key] = []byte("invalid")
 	if f.reconcileTwice(); before != "" || f.restartsBlocked == "" {
 		t.Errorf("the restart blocker changed from %q to %q, want one only for the invalid key", before, f.restartsBlocked)
 	}
@@ -354,12 +354,12 @@ func TestPrerequisitesAreRecheckedAfterInitialization(t *testing.T) {
 	expect(metav1.ConditionTrue, reasonPrerequisitesMet)
 
 	// The issuer expires tomorrow. The unrelated CA in the bundle must not hide that.
-	unrelated := f.tlsData[certs.CA]
+	unrelated := f.tls.data[certs.CA]
 	expiring, _, err := certs.EnsureCA(nil, certs.RotationRequest{}, time.Now().AddDate(0, 0, -3649))
 	f.must(err)
-	f.tlsData, err = certs.EnsureServing(nil, expiring, []string{"bao.keys.svc"}, time.Now())
+	f.tls.data, err = certs.EnsureServing(nil, expiring, []string{"bao.keys.svc"}, time.Now())
 	f.must(err)
-	f.tlsData[certs.CA] = append(f.tlsData[certs.CA], unrelated...)
+	f.tls.data[certs.CA] = append(f.tls.data[certs.CA], unrelated...)
 	expect(metav1.ConditionFalse, reasonCAExpiring, certificateCA)
 
 	f.serveOpenBao(t, func(w http.ResponseWriter, _ *http.Request) {

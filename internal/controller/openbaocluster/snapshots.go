@@ -25,10 +25,10 @@ const annotationSnapshot = "kms.baokms.io/snapshot"
 // one lacks a key version or the TLS CA. For a paused cluster, it only reports the state.
 func (rc *reconciliation) reconcileBackups(ctx context.Context) error {
 	snapshotErr := rc.reconcileSnapshots(ctx)
-	if rc.observed.raft == nil || rc.verifyIdentity(rc.observed.raft.Leader) != nil {
+	if rc.observed.raft == nil || rc.observed.verifyIdentity(rc.observed.raft.Leader) != nil {
 		return snapshotErr // The Available condition reports the missing leader.
 	}
-	leader, err := rc.newAuthenticatedClient(ctx, rc.observed.raft.Leader)
+	leader, err := rc.connector().newLeaderClient(ctx, rc.observed)
 	if err != nil {
 		return errors.Join(snapshotErr, err)
 	}
@@ -39,7 +39,7 @@ func (rc *reconciliation) reconcileBackups(ctx context.Context) error {
 	caSavedAt, caErr := rc.reconcileCABackup(ctx, leader)
 	last := rc.cluster.Status.LastSnapshot
 	isOutdated := last == nil || len(pending) > 0 || !last.Time.After(caSavedAt)
-	if rc.cluster.Spec.Snapshots != nil && isOutdated && rc.hasReadyVoter() { // The Job connects through the Service.
+	if rc.cluster.Spec.Snapshots != nil && isOutdated && rc.observed.hasReadyVoter() { // The Job connects through the Service.
 		err = rc.reconcileAutomaticSnapshot(ctx, pending, caSavedAt)
 	}
 	return errors.Join(snapshotErr, caErr, err)
@@ -84,7 +84,7 @@ func (rc *reconciliation) reconcileSnapshots(ctx context.Context) error {
 	}
 	// An invalid schedule must not prevent or hide other snapshots.
 	return errors.Join(
-		rc.writer.Apply(ctx, render.SnapshotCronJob(rc.withEffectiveTLS(c), image, rc.audience())),
+		rc.writer.Apply(ctx, render.SnapshotCronJob(rc.tls.withEffectiveSecret(c), image, rc.audience())),
 		rc.reconcileSnapshotRequest(ctx),
 		rc.reconcileSnapshotStatus(ctx),
 		rc.retainSnapshotVolume(ctx),
@@ -139,7 +139,7 @@ func (rc *reconciliation) ensureSnapshotJob(ctx context.Context, name string) (*
 	if err != nil {
 		return nil, err
 	}
-	return rc.ensureJob(ctx, render.SnapshotJob(rc.withEffectiveTLS(rc.cluster), name, image, rc.audience()))
+	return rc.ensureJob(ctx, render.SnapshotJob(rc.tls.withEffectiveSecret(rc.cluster), name, image, rc.audience()))
 }
 
 // ensureRetriedSnapshotJob takes one snapshot for trigger, an arbitrary string, and retries failures.
@@ -148,7 +148,7 @@ func (rc *reconciliation) ensureRetriedSnapshotJob(ctx context.Context, trigger 
 	if err != nil {
 		return nil, err
 	}
-	return rc.ensureRetriedJob(ctx, render.SnapshotJob(rc.withEffectiveTLS(rc.cluster), "", image, rc.audience()), trigger)
+	return rc.ensureRetriedJob(ctx, render.SnapshotJob(rc.tls.withEffectiveSecret(rc.cluster), "", image, rc.audience()), trigger)
 }
 
 // reconcileSnapshotStatus records the most recent snapshot. It reports a Job that cannot start, or

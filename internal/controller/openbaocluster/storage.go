@@ -119,11 +119,11 @@ func resizeFailure(pvc *corev1.PersistentVolumeClaim) string {
 
 // needsRestartForResize reports whether online expansion timed out and the pod has not been
 // restarted since.
-func (rc *reconciliation) needsRestartForResize(pvc *corev1.PersistentVolumeClaim, pod *corev1.Pod) bool {
+func (w workloadState) needsRestartForResize(pvc *corev1.PersistentVolumeClaim, pod *corev1.Pod) bool {
 	for _, c := range pvc.Status.Conditions {
 		if c.Type == corev1.PersistentVolumeClaimFileSystemResizePending && c.Status == corev1.ConditionTrue {
 			deadline := c.LastTransitionTime.Add(onlineResizeTimeout)
-			return rc.now().After(deadline) && pod.CreationTimestamp.Time.Before(deadline)
+			return w.now().After(deadline) && pod.CreationTimestamp.Time.Before(deadline)
 		}
 	}
 	return false

@@ -23,18 +23,18 @@ func (rc *reconciliation) reconcileTraffic(ctx context.Context, desired *render.
 	}
 	desired.ControllerNamespace = account.Namespace
 
-	for name, serving := range decide.SelectEndpoints(rc.observedEndpoints(), rc.hasHealthyQuorum()) {
+	for name, serving := range decide.SelectEndpoints(rc.observedEndpoints(), rc.observed.hasHealthyQuorum()) {
 		if err := rc.setServingLabel(ctx, name, serving); err != nil {
 			return err
 		}
 		if !serving {
 			desired.Excluded = append(desired.Excluded, name)
-		} else if !rc.hasJoined(name) { // The membership is unknown, for example because the status was lost.
+		} else if !rc.observed.hasJoined(name) { // The membership is unknown, for example because the status was lost.
 			desired.Members = append(desired.Members, name)
 		}
 	}
 	for _, member := range rc.cluster.Status.Members {
-		if rc.hasJoined(member.Name) && !rc.isAboutToBeEmptied(member.Name) {
+		if rc.observed.hasJoined(member.Name) && !rc.observed.isAboutToBeEmptied(member.Name) {
 			desired.Members = append(desired.Members, member.Name)
 		}
 	}
@@ -44,8 +44,8 @@ func (rc *reconciliation) reconcileTraffic(ctx context.Context, desired *render.
 }
 
 // isAboutToBeEmptied reports whether a member's next pod will have an empty volume.
-func (rc *reconciliation) isAboutToBeEmptied(name string) bool {
-	pod, pvc := rc.observed.pods[name], rc.observed.pvcs[render.PVCName(name)]
+func (w workloadState) isAboutToBeEmptied(name string) bool {
+	pod, pvc := w.pods[name], w.pvcs[render.PVCName(name)]
 	return !pvc.DeletionTimestamp.IsZero() && (pod == nil || !pod.DeletionTimestamp.IsZero())
 }
 
@@ -53,34 +53,34 @@ func (rc *reconciliation) observedEndpoints() map[string]decide.Endpoint {
 	endpoints := map[string]decide.Endpoint{}
 	for name, pod := range rc.observed.pods {
 		endpoints[name] = decide.Endpoint{
-			Identity: rc.podIdentity(name),
+			Identity: rc.observed.podIdentity(name),
 			Ready:    isPodReady(pod),
 			Serving:  pod.Labels[render.LabelServing] != "false" && rc.initPhase != initNewCluster,
-			Joined:   rc.hasJoined(name),
-			Healthy:  rc.isHealthyPeer(name),
+			Joined:   rc.observed.hasJoined(name),
+			Healthy:  rc.observed.isHealthyPeer(name),
 		}
 	}
 	return endpoints
 }
 
-func (rc *reconciliation) isHealthyPeer(name string) bool {
-	raft := rc.observed.raft
+func (o observedState) isHealthyPeer(name string) bool {
+	raft := o.raft
 	return raft != nil && raft.Servers[name] != nil && raft.Servers[name].Healthy
 }
 
 // hasHealthyQuorum reports whether the leader considers a majority of the voters healthy. A new
 // leader does not until it has received their heartbeats.
-func (rc *reconciliation) hasHealthyQuorum() bool {
-	if rc.observed.raft == nil {
+func (o observedState) hasHealthyQuorum() bool {
+	if o.raft == nil {
 		return false
 	}
 	healthy := 0
-	for _, name := range rc.observed.raft.Voters {
-		if rc.isHealthyPeer(name) {
+	for _, name := range o.raft.Voters {
+		if o.isHealthyPeer(name) {
 			healthy++
 		}
 	}
-	return healthy > len(rc.observed.raft.Voters)/2
+	return healthy > len(o.raft.Voters)/2
 }
 
 func (rc *reconciliation) setServingLabel(ctx context.Context, name string, serving bool) error {
@@ -111,11 +111,11 @@ func (rc *reconciliation) deleteDisabledNetworkPolicies(ctx context.Context) err
 // controller does not replace the volume by itself, because it may hold that cluster's only data.
 func (rc *reconciliation) markForeignPod() bool {
 	for _, name := range slices.Sorted(maps.Keys(rc.observed.health)) {
-		if rc.podIdentity(name) == decide.IdentityForeign {
+		if rc.observed.podIdentity(name) == decide.IdentityForeign {
 			rc.markFalse(v1alpha1.ConditionRaftHealthy, reasonForeignNode,
 				"%s reports cluster ID %s instead of %s. It was initialized separately or has another cluster's volume. "+
 					"To discard its data, run %s. See docs/openbao/troubleshoot.md.",
-				name, rc.observed.health[name].ClusterID, rc.observed.clusterID, rc.replaceCommand(name))
+				name, rc.observed.health[name].ClusterID, rc.observed.clusterID, rc.observed.replaceCommand(name))
 			return true
 		}
 	}

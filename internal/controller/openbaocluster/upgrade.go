@@ -22,18 +22,19 @@ import (
 // controller can resume it.
 func (rc *reconciliation) reconcileUpgrade(ctx context.Context) (*v1alpha1.OpenBaoCluster, error) {
 	c := rc.cluster
-	if rc.isSpecVersionDeployed() || rc.isRollback() {
+	if rc.observed.isSpecVersionDeployed() || rc.observed.isRollback() {
 		return c, nil
 	}
-	deployed, inProgress := rc.withDeployedVersion(), c.Status.Upgrade
+	deployed, inProgress := rc.observed.withDeployedVersion(), c.Status.Upgrade
 	current := deployed.Spec.Version
-	old := rc.membershipState().RequiredRange() // The StatefulSet may have just been scaled down manually.
+	// The StatefulSet may have just been scaled down manually. The range is the same for any revision.
+	old := rc.observed.membershipState(revisions{}, "").RequiredRange()
 	request := decide.Upgrade{
-		From:         cmp.Or(rc.dataVersion(), current),
+		From:         cmp.Or(rc.observed.dataVersion(), current),
 		To:           c.Spec.Version,
 		Voters:       old.Size,
 		Image:        c.Spec.Image,
-		AcceptOutage: c.Spec.Upgrade.AcceptOutage || rc.findPod(rc.hasWrongVersion) != nil, // A correction needs no consent.
+		AcceptOutage: c.Spec.Upgrade.AcceptOutage || rc.observed.findPod(rc.observed.hasWrongVersion) != nil, // A correction needs no consent.
 		SealHCL:      c.Spec.Seal.HCL,
 	}
 	if err := request.Validate(); err != nil {
@@ -50,7 +51,7 @@ func (rc *reconciliation) reconcileUpgrade(ctx context.Context) (*v1alpha1.OpenB
 			return deployed, nil
 		}
 		for _, pod := range rc.observed.pods { // The Job cannot verify a pod that still uses the previous TLS Secret.
-			if render.MountedTLSSecret(pod.Spec) != render.TLSSecretName(rc.withEffectiveTLS(c)) {
+			if render.MountedTLSSecret(pod.Spec) != render.TLSSecretName(rc.tls.withEffectiveSecret(c)) {
 				rc.requeueSoon()
 				return deployed, nil
 			}
@@ -96,8 +97,8 @@ func (rc *reconciliation) reconcileUpgrade(ctx context.Context) (*v1alpha1.OpenB
 // withDeployedVersion returns a copy of the cluster with the version and image of the voter
 // StatefulSet, or of the read replica StatefulSet if the former was deleted. If neither exists,
 // only status.version is known.
-func (rc *reconciliation) withDeployedVersion() *v1alpha1.OpenBaoCluster {
-	c, set := rc.cluster.DeepCopy(), cmp.Or(rc.observed.voters, rc.observed.readReplicas)
+func (w workloadState) withDeployedVersion() *v1alpha1.OpenBaoCluster {
+	c, set := w.cluster.DeepCopy(), cmp.Or(w.voters, w.readReplicas)
 	if set != nil {
 		annotations := set.Annotations
 		if annotations[render.AnnotationVersion] == "" { // Another client removed the annotations.
@@ -111,23 +112,23 @@ func (rc *reconciliation) withDeployedVersion() *v1alpha1.OpenBaoCluster {
 }
 
 // isSpecVersionDeployed reports whether the rollout of the spec's version and image has started.
-func (rc *reconciliation) isSpecVersionDeployed() bool {
-	current := rc.withDeployedVersion()
-	return current.Spec.Version == rc.cluster.Spec.Version && render.Image(current) == render.Image(rc.cluster)
+func (w workloadState) isSpecVersionDeployed() bool {
+	current := w.withDeployedVersion()
+	return current.Spec.Version == w.cluster.Spec.Version && render.Image(current) == render.Image(w.cluster)
 }
 
 // isRollback reports whether a blue/green upgrade is being reverted to its original version, which
 // is allowed until the first old node is removed.
-func (rc *reconciliation) isRollback() bool {
-	u := rc.cluster.Status.Upgrade
-	return u != nil && u.Strategy == v1alpha1.BlueGreen && u.From != u.To && u.From == rc.cluster.Spec.Version &&
-		(rc.isSpecVersionDeployed() || rc.hasAllVolumes(rc.preUpgradeVoters(u)))
+func (w workloadState) isRollback() bool {
+	u := w.cluster.Status.Upgrade
+	return u != nil && u.Strategy == v1alpha1.BlueGreen && u.From != u.To && u.From == w.cluster.Spec.Version &&
+		(w.isSpecVersionDeployed() || w.hasAllVolumes(w.preUpgradeVoters(u)))
 }
 
 // completeUpgradeIfDone clears status.upgrade and records an Event once the cluster has converged.
 func (rc *reconciliation) completeUpgradeIfDone(step decide.Step) {
 	u := rc.cluster.Status.Upgrade
-	if u == nil || !step.Converged || !isStatusCurrent(rc.observed.voters) || !rc.isSpecVersionDeployed() {
+	if u == nil || !step.Converged || !isStatusCurrent(rc.observed.voters) || !rc.observed.isSpecVersionDeployed() {
 		return
 	}
 	rc.recorder.Eventf(rc.cluster, nil, corev1.EventTypeNormal, "Upgraded", string(u.Strategy), "All nodes run OpenBao %s.",
@@ -137,9 +138,9 @@ func (rc *reconciliation) completeUpgradeIfDone(step decide.Step) {
 }
 
 // preUpgradeVoters returns the ordinals of the voters that a blue/green upgrade replaces.
-func (rc *reconciliation) preUpgradeVoters(u *v1alpha1.UpgradeStatus) decide.Range {
+func (w workloadState) preUpgradeVoters(u *v1alpha1.UpgradeStatus) decide.Range {
 	r := decide.Range{Start: int(u.StartOrdinal - u.Voters), Size: int(u.Voters)}
-	if set := ordinalRange(rc.observed.voters); r.Start < set.Start {
+	if set := ordinalRange(w.voters); r.Start < set.Start {
 		r.Start = int(u.StartOrdinal + u.Voters)
 	}
 	return r
@@ -147,9 +148,9 @@ func (rc *reconciliation) preUpgradeVoters(u *v1alpha1.UpgradeStatus) decide.Ran
 
 // hasAllVolumes reports whether every voter in r has a PVC that is not marked for replacement. A
 // PVC is marked before its node is removed from Raft, so true means that none has been removed.
-func (rc *reconciliation) hasAllVolumes(r decide.Range) bool {
+func (w workloadState) hasAllVolumes(r decide.Range) bool {
 	for i := range r.Size {
-		pvc := rc.observed.pvcs[render.PVCName(render.PodName(rc.cluster, r.Start+i))]
+		pvc := w.pvcs[render.PVCName(render.PodName(w.cluster, r.Start+i))]
 		if pvc == nil || isMarkedForReplacement(pvc) {
 			return false
 		}
@@ -159,21 +160,21 @@ func (rc *reconciliation) hasAllVolumes(r decide.Range) bool {
 
 // dataVersion returns the version below which the cluster cannot be downgraded. Newer standbys do
 // not count while the leader runs the last good version, because only a leader writes data.
-func (rc *reconciliation) dataVersion() string {
-	if raft, lastGood := rc.observed.raft, rc.recordedLastGood(); raft != nil && lastGood != nil {
+func (o observedState) dataVersion() string {
+	if raft, lastGood := o.raft, o.recordedLastGood(); raft != nil && lastGood != nil {
 		if leader := raft.Servers[raft.Leader]; leader != nil && leader.Version == lastGood.Version() {
 			return leader.Version
 		}
 	}
-	return cmp.Or(rc.newestRunningVersion(), rc.cluster.Status.Version)
+	return cmp.Or(o.newestRunningVersion(), o.cluster.Status.Version)
 }
 
 // newestRunningVersion returns the highest version among the healthy nodes, or an empty string if
 // the Raft state is unavailable.
-func (rc *reconciliation) newestRunningVersion() string {
+func (o observedState) newestRunningVersion() string {
 	newest := ""
-	if rc.observed.raft != nil {
-		for _, s := range rc.observed.raft.Servers {
+	if o.raft != nil {
+		for _, s := range o.raft.Servers {
 			if s.Healthy && (newest == "" || isOlderVersion(newest, s.Version)) {
 				newest = s.Version
 			}
@@ -196,25 +197,25 @@ func ordinalRange(set *appsv1.StatefulSet) decide.Range {
 
 // desiredVoters returns the desired voter ordinals. During an upgrade they come from status.upgrade
 // instead of spec.replicas.
-func (rc *reconciliation) desiredVoters() decide.Range {
-	u, set := rc.cluster.Status.Upgrade, ordinalRange(rc.observed.voters)
+func (w workloadState) desiredVoters() decide.Range {
+	u, set := w.cluster.Status.Upgrade, ordinalRange(w.voters)
 	if u == nil {
-		return decide.Range{Start: set.Start, Size: int(rc.cluster.Spec.Replicas)}
+		return decide.Range{Start: set.Start, Size: int(w.cluster.Spec.Replicas)}
 	}
 	next := decide.Range{Start: int(u.StartOrdinal), Size: int(u.Voters)}
 	disjoint := next.Start >= set.Start+set.Size || next.Start+next.Size <= set.Start
 	isOutdated := func(name string) bool {
-		annotations := rc.observed.pods[name].Annotations
-		return annotations[render.AnnotationVersion] != rc.cluster.Spec.Version ||
-			annotations[render.AnnotationImage] != render.Image(rc.cluster)
+		annotations := w.pods[name].Annotations
+		return annotations[render.AnnotationVersion] != w.cluster.Spec.Version ||
+			annotations[render.AnnotationImage] != render.Image(w.cluster)
 	}
 	switch {
 	case u.Strategy != v1alpha1.BlueGreen: // A rolling update may need more voters to proceed.
-		next.Size = max(next.Size, int(rc.cluster.Spec.Replicas))
-	case rc.isRollback(),
-		disjoint && !rc.isSpecVersionDeployed(),                                               // New nodes would still run the old version.
-		set == rc.preUpgradeVoters(u) && !slices.ContainsFunc(rc.voterPodNames(), isOutdated): // Reverted before any new node started.
-		return rc.preUpgradeVoters(u)
+		next.Size = max(next.Size, int(w.cluster.Spec.Replicas))
+	case w.isRollback(),
+		disjoint && !w.isSpecVersionDeployed(),                                              // New nodes would still run the old version.
+		set == w.preUpgradeVoters(u) && !slices.ContainsFunc(w.voterPodNames(), isOutdated): // Reverted before any new node started.
+		return w.preUpgradeVoters(u)
 	}
 	return next
 }

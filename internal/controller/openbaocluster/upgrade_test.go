@@ -33,15 +33,14 @@ func newUpgradeReconciliation(strategy v1alpha1.UpgradeStrategy, version, image 
 		Annotations: map[string]string{render.AnnotationVersion: "2.7.2", render.AnnotationImage: "old"},
 	},
 		Spec: corev1.PodSpec{Containers: []corev1.Container{{Image: "mirror.example/old"}}}}
-	rc := &reconciliation{Reconciler: &Reconciler{now: time.Now, recorder: events.NewFakeRecorder(9)}, cluster: c, observed: observedState{
-		voters: &appsv1.StatefulSet{Spec: appsv1.StatefulSetSpec{
-			Replicas: new(int32(3)),
-			Ordinals: &appsv1.StatefulSetOrdinals{},
-			Template: *template.DeepCopy(),
-		},
-			Status: appsv1.StatefulSetStatus{UpdateRevision: "1"}},
-		pods: map[string]*corev1.Pod{}, pvcs: map[string]*corev1.PersistentVolumeClaim{},
-		raft: &api.AutopilotState{Servers: map[string]*api.AutopilotServer{}}}}
+	rc := &reconciliation{Reconciler: &Reconciler{now: time.Now, recorder: events.NewFakeRecorder(9)}, cluster: c}
+	rc.resetObserved()
+	rc.observed.voters = &appsv1.StatefulSet{
+		Spec:   appsv1.StatefulSetSpec{Replicas: new(int32(3)), Ordinals: &appsv1.StatefulSetOrdinals{}, Template: *template.DeepCopy()},
+		Status: appsv1.StatefulSetStatus{UpdateRevision: "1"},
+	}
+	rc.observed.pods, rc.observed.pvcs = map[string]*corev1.Pod{}, map[string]*corev1.PersistentVolumeClaim{}
+	rc.observed.raft = &api.AutopilotState{Servers: map[string]*api.AutopilotServer{}}
 	for i := range 3 {
 		rc.observed.pods[render.PodName(c, i)] = &corev1.Pod{ObjectMeta: template.ObjectMeta, Spec: template.Spec}
 		rc.observed.pvcs[render.PVCName(render.PodName(c, i))] = &corev1.PersistentVolumeClaim{}
@@ -65,7 +64,7 @@ func (rc *reconciliation) expectUpgradeStep(t *testing.T, version, image string,
 		t.Fatalf("got version %s and image %s (error: %v, blocked: %v), want %s and %s",
 			effective.Spec.Version, effective.Spec.Image, err, rc.upgradeBlocked, version, image)
 	}
-	if got := rc.desiredVoters(); got != nodes {
+	if got := rc.observed.desiredVoters(); got != nodes {
 		t.Errorf("desiredVoters() = %+v, want %+v", got, nodes)
 	}
 }
@@ -218,7 +217,7 @@ func TestUpgradeWithoutLeader(t *testing.T) {
 		rc.cluster.Spec.Snapshots, rc.observed.raft = &v1alpha1.Snapshots{}, nil
 		rc.expectUpgradeStep(t, "2.7.2", "old", oldNodes)
 		rc.expectUpgradeStep(t, "2.7.2", image, oldNodes)
-		rc.tlsData = map[string][]byte{}
+		rc.tls.data = map[string][]byte{}
 		rc.setRaftStatus(decide.Step{Converged: true})
 		message := findCondition(rc.cluster.Status.Conditions, v1alpha1.ConditionRaftHealthy).Message
 		if got, want := strings.Contains(message, "spec.snapshots"), image == "old"; got != want {
@@ -239,7 +238,7 @@ func TestRecreatedClusterKeepsDeployedVersion(t *testing.T) {
 			Status: corev1.PodStatus{Conditions: []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionTrue}}}})
 	rc.stubToken()
 	rc.cluster.Status.Initialized = false
-	if err := errors.Join(rc.observe(t.Context()), rc.reconcileWorkloads(t.Context()),
+	if err := errors.Join(rc.refreshWorkloads(t.Context()), rc.reconcileWorkloads(t.Context()),
 		rc.client.Get(t.Context(), client.ObjectKeyFromObject(set), set)); err != nil {
 		t.Fatal(err)
 	}

@@ -31,8 +31,8 @@ func (rc *reconciliation) reconcileWorkloads(ctx context.Context) error {
 	desired.ApprovalPolicy = renderApprovalPolicy(rc.managedPolicies())
 
 	if rc.cluster.Status.Initialized {
-		rc.observeRaft(ctx)
-		rc.cluster.Status.Members = rc.observedMembers()
+		rc.observed = rc.connector().observeRaft(ctx, rc.observed.workloadState)
+		rc.cluster.Status.Members = rc.observed.members()
 	}
 	if err := rc.reconcileTraffic(ctx, desired); err != nil {
 		return err
@@ -41,7 +41,7 @@ func (rc *reconciliation) reconcileWorkloads(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	effective = rc.withEffectiveTLS(effective)
+	effective = rc.tls.withEffectiveSecret(effective)
 	if !render.ReloadsCertificates(effective) {
 		if desired.ReloaderImage, err = rc.managerImage(ctx); err != nil {
 			return err
@@ -77,9 +77,9 @@ func (rc *reconciliation) reconcileVersion(ctx context.Context) (*v1alpha1.OpenB
 	switch {
 	case rc.cluster.Status.Initialized:
 		return rc.reconcileUpgrade(ctx)
-	case rc.observed.voters != nil && rc.hasReadyVoter():
+	case rc.observed.voters != nil && rc.observed.hasReadyVoter():
 		// A version change cannot be validated as an upgrade until status.initialized is set.
-		return rc.withDeployedVersion(), nil
+		return rc.observed.withDeployedVersion(), nil
 	}
 	return rc.cluster, nil
 }
@@ -88,13 +88,13 @@ func (rc *reconciliation) reconcileVersion(ctx context.Context) (*v1alpha1.OpenB
 // ordinals in desired.
 func (rc *reconciliation) planNextStep(desired *render.DesiredState) decide.Step {
 	if !rc.cluster.Status.Initialized {
-		if rc.hasReadyVoter() {
+		if rc.observed.hasReadyVoter() {
 			return decide.Step{}
 		}
 		return rc.nextStepBeforeInit()
 	}
 	rc.updateLeaderTransfer()
-	step := rc.limitStepDowns(decide.Next(rc.membershipState()))
+	step := rc.limitStepDowns(decide.Next(rc.observed.membershipState(rc.revisions, rc.restartsBlocked)))
 	desired.StartOrdinal, desired.Voters = step.Ordinals.Start, step.Ordinals.Size
 	rc.converged = step.Converged
 	rc.setRaftStatus(step)
@@ -103,8 +103,8 @@ func (rc *reconciliation) planNextStep(desired *render.DesiredState) decide.Step
 	return step
 }
 
-func (rc *reconciliation) hasReadyVoter() bool {
-	return slices.ContainsFunc(rc.voterPodNames(), func(pod string) bool { return isPodReady(rc.observed.pods[pod]) })
+func (w workloadState) hasReadyVoter() bool {
+	return slices.ContainsFunc(w.voterPodNames(), func(pod string) bool { return isPodReady(w.pods[pod]) })
 }
 
 // reconcileObjects renders and applies the cluster's objects. effective is the cluster with the
