@@ -109,10 +109,7 @@ func Assess(in Input) Output {
 
 func newEvaluation(in Input) *evaluation {
 	e := &evaluation{plan: in.Plan, prev: &in.Plan.Status, now: in.Now,
-		maxAge: in.Plan.Spec.ReportMaxAge.Duration, settleTime: in.Plan.Spec.SettleTime.Duration, results: map[string]conditionResult{}}
-	if e.maxAge <= 0 {
-		e.maxAge = defaultMaxAge
-	}
+		maxAge: reportMaxAge(in.Plan.Spec), settleTime: in.Plan.Spec.SettleTime.Duration, results: map[string]conditionResult{}}
 	if !in.AllowShortSettleTime {
 		e.settleTime = max(e.settleTime, minSettleTime)
 	}
@@ -161,10 +158,9 @@ func (e *evaluation) observeNodes(in Input) {
 		}
 	}
 	for name, r := range reportByNode {
-		if at := r.Status.ObservedAt; !except[name] && r.Spec.ProviderName == e.plan.Spec.ProviderName &&
-			at != nil && e.now.Sub(at.Time) < e.maxAge {
+		if !except[name] && r.Spec.ProviderName == e.plan.Spec.ProviderName && !IsReportExpired(r, e.plan.Spec, e.now) {
 			e.unexpectedNodes = append(e.unexpectedNodes, name)
-			e.scheduleRequeue(at.Add(e.maxAge))
+			e.scheduleRequeue(r.Status.ObservedAt.Add(e.maxAge))
 		}
 	}
 	slices.Sort(e.unexpectedNodes)

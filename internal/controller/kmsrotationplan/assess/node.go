@@ -38,6 +38,20 @@ type node struct {
 
 func (n *node) hasValidReport() bool { return n.report != nil }
 
+// IsReportExpired reports whether r has no observation that is younger than spec.reportMaxAge, or
+// than its default if spec is the zero value. A report dated in the future has not expired: it is
+// not valid either, but can still show that its node is active.
+func IsReportExpired(r *v1alpha1.KMSNodeReport, spec v1alpha1.KMSRotationPlanSpec, now time.Time) bool {
+	return r.Status.ObservedAt == nil || now.Sub(r.Status.ObservedAt.Time) >= reportMaxAge(spec)
+}
+
+func reportMaxAge(spec v1alpha1.KMSRotationPlanSpec) time.Duration {
+	if spec.ReportMaxAge.Duration <= 0 {
+		return defaultMaxAge
+	}
+	return spec.ReportMaxAge.Duration
+}
+
 // validateReport returns a reason code if the report is invalid, and "" otherwise.
 func (e *evaluation) validateReport(r *v1alpha1.KMSNodeReport, prev *v1alpha1.NodeStatus) string {
 	switch {
@@ -55,7 +69,7 @@ func (e *evaluation) validateReport(r *v1alpha1.KMSNodeReport, prev *v1alpha1.No
 	case observedAt.Sub(e.now) > clockTolerance:
 		e.scheduleRequeue(observedAt.Add(-clockTolerance))
 		return NodeReportFromFuture
-	case e.now.Sub(observedAt.Time) >= e.maxAge:
+	case IsReportExpired(r, e.plan.Spec, e.now):
 		return NodeReportTooOld
 	case prev != nil && observedAt.Before(prev.LastSeen) && prev.LastSeen.Sub(observedAt.Time) < e.maxAge:
 		// A small step back indicates a stale cache. A larger one indicates a clock adjustment.
