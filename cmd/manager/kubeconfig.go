@@ -1,16 +1,13 @@
 package main
 
 import (
-	"cmp"
 	"fmt"
 
 	"github.com/spf13/cobra"
-	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/clientcmd"
-	"sigs.k8s.io/controller-runtime/pkg/client"
 
-	"github.com/baokms/baokms/api/v1alpha1"
+	"github.com/baokms/baokms/internal/planclient"
 )
 
 // kubeconfigFlags selects the API server that a command connects to.
@@ -60,24 +57,12 @@ func (c *kubeconfigFlags) loadConfig() (*rest.Config, string, error) {
 	return config, namespace, nil
 }
 
-// newReader is newClient for commands that only read.
-func (c *kubeconfigFlags) newReader() (client.Reader, error) { return c.newClient() }
-
-// newClient returns an uncached client for the manager's custom resources.
-func (c *kubeconfigFlags) newClient() (client.Client, error) {
+// newPlanClient returns a client for the plans in the selected cluster.
+func (c *kubeconfigFlags) newPlanClient() (*planclient.Client, error) {
 	config, _, err := c.loadConfig()
 	if err != nil {
 		return nil, err
 	}
-	// API discovery ignores the caller's context, so it needs a timeout of its own.
-	config.Timeout = cmp.Or(config.Timeout, readTimeout)
-	scheme := runtime.NewScheme()
-	if err := v1alpha1.AddToScheme(scheme); err != nil {
-		return nil, err
-	}
-	cluster, err := client.New(config, client.Options{Scheme: scheme})
-	if err != nil {
-		return nil, runtimeError(fmt.Errorf("creating the Kubernetes client: %w", err))
-	}
-	return cluster, nil
+	client, err := planclient.NewForConfig(config)
+	return client, runtimeError(err)
 }

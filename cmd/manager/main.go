@@ -22,10 +22,19 @@ import (
 
 	"github.com/baokms/baokms/internal/cli"
 	"github.com/baokms/baokms/internal/controller/kmsrotationplan"
+	"github.com/baokms/baokms/internal/planclient"
 )
 
 // runtimeError attaches the runtime failure exit code to err.
 func runtimeError(err error) error { return cli.Exit(cli.ExitRuntime, err) }
+
+// planError attaches the exit code to an error from package planclient. It returns nil for nil.
+func planError(err error) error {
+	if planclient.IsRefusal(err) {
+		return cli.Exit(cli.ExitCheckFailed, err)
+	}
+	return runtimeError(err)
+}
 
 // app holds the dependencies of the commands, so that tests can replace them.
 type app struct {

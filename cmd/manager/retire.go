@@ -4,20 +4,28 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
-	corev1 "k8s.io/api/core/v1"
 
 	"github.com/baokms/baokms/api/retirement"
 	"github.com/baokms/baokms/api/v1alpha1"
 	"github.com/baokms/baokms/internal/cli"
-	"github.com/baokms/baokms/internal/planfile"
+	"github.com/baokms/baokms/internal/planclient"
 	"github.com/baokms/baokms/internal/text"
 )
+
+// retireRun is one execution of the retire command.
+type retireRun struct {
+	*app
+	sources *scanSources
+	before  int32
+	backups string
+	timeout time.Duration
+	// lastProgress is the most recently printed reason for waiting.
+	lastProgress string
+}
 
 func (a *app) retireCommand() *cobra.Command {
 	cmd := &cobra.Command{
@@ -47,51 +55,76 @@ The exit code is 4 if the versions cannot be retired or the timeout expires.`,
 		Args: cobra.MaximumNArgs(1),
 	}
 	cluster := addKubectlFlags(cmd)
-	p := &retirementPlanner{app: a, sources: addScanSourceFlags(cmd)}
-	cmd.Flags().Int32Var(&p.before, "before", 0, "lowest Transit key `version` to keep, at least 2 (required)")
-	cmd.Flags().StringVar(&p.backups, "backups", "", "`text` that states why no backup needs the old versions (required)")
-	timeout := cmd.Flags().Duration("timeout", 30*time.Minute, "maximum `duration` of waiting and scanning")
+	run := &retireRun{app: a, sources: addScanSourceFlags(cmd)}
+	cmd.Flags().Int32Var(&run.before, "before", 0, "lowest Transit key `version` to keep, at least 2 (required)")
+	cmd.Flags().StringVar(&run.backups, "backups", "", "`text` that states why no backup needs the old versions (required)")
+	cmd.Flags().DurationVar(&run.timeout, "timeout", 30*time.Minute, "maximum `duration` of waiting and scanning")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if err := p.validateFlags(cmd, *timeout); err != nil {
+		if err := run.validateFlags(cmd); err != nil {
 			return err
 		}
-		plan, err := cluster.getPlan(cmd.Context(), strings.Join(args, ""))
+		client, err := cluster.newPlanClient()
 		if err != nil {
 			return err
 		}
-		p.planName = plan.Name
-		if p.reader, err = cluster.newReader(); err != nil {
-			return err
-		}
-		ctx, cancel := context.WithTimeout(cmd.Context(), *timeout)
-		defer cancel()
-		switch plan, err = p.generatePlan(ctx); {
-		case err == nil:
-			return a.writeRetirement(plan)
-		case errors.Is(ctx.Err(), context.DeadlineExceeded):
-			return cli.Exit(cli.ExitCheckFailed, fmt.Errorf("no manifest was generated within --timeout %s. %s", *timeout, p.lastProgress))
-		}
-		return err
+		return run.execute(cmd.Context(), client, strings.Join(args, ""))
 	}
 	return cmd
 }
 
-func (p *retirementPlanner) validateFlags(cmd *cobra.Command, timeout time.Duration) error {
-	switch err := retirement.ValidateBackups(p.backups); {
-	case p.before < 2:
+func (r *retireRun) validateFlags(cmd *cobra.Command) error {
+	switch err := retirement.ValidateBackups(r.backups); {
+	case r.before < 2:
 		return cli.UsageError("--before must be the lowest key version to keep, at least 2")
 	case err != nil:
 		return cli.UsageError("--backups " + err.Error())
-	case timeout <= 0:
+	case r.timeout <= 0:
 		return cli.UsageError("--timeout must be positive")
 	}
-	return p.sources.prepare(cmd, p.app.getenv)
+	return r.sources.prepare(cmd, r.getenv)
+}
+
+// execute prints the manifest for the named plan or, if name is empty, for the only plan.
+func (r *retireRun) execute(ctx context.Context, client *planclient.Client, name string) error {
+	plans, err := client.ReadPlans(ctx, name)
+	if err != nil {
+		return runtimeError(err)
+	}
+	if len(plans) > 1 {
+		return cli.UsageError(fmt.Sprintf("the cluster has %d KMSRotationPlans; specify one by name", len(plans)))
+	}
+	ctx, cancel := context.WithTimeout(ctx, r.timeout)
+	defer cancel()
+	plan, err := client.PlanRetirement(ctx, planclient.RetireOptions{
+		PlanName:       plans[0].Name,
+		Before:         r.before,
+		Backups:        r.backups,
+		Sources:        r.sources.addresses,
+		AfterRevisions: r.sources.afterRevisions,
+		Command:        r.commandName(),
+		Scan:           r.scanEtcd,
+		OnWait:         r.printProgress,
+	})
+	switch {
+	case err == nil:
+		return r.writeRetirement(plan)
+	case errors.Is(ctx.Err(), context.DeadlineExceeded):
+		return cli.Exit(cli.ExitCheckFailed, fmt.Errorf("no manifest was generated within --timeout %s. %s", r.timeout, r.lastProgress))
+	}
+	return planError(err)
+}
+
+// printProgress prints the reason for waiting if it has changed.
+func (r *retireRun) printProgress(reason string) {
+	if reason != r.lastProgress {
+		r.lastProgress = reason
+		fmt.Fprintln(r.stderr, reason)
+	}
 }
 
 // writeRetirement prints the manifest, and a summary on standard error.
 func (a *app) writeRetirement(plan *v1alpha1.KMSRotationPlan) error {
-	metadata := planfile.Metadata{Name: plan.Name, Labels: omitInjected(plan.Labels), Annotations: omitInjected(plan.Annotations)}
-	manifest, err := planfile.Render(metadata, plan.Spec)
+	manifest, err := planclient.RenderManifest(plan)
 	if err != nil {
 		return err
 	}
@@ -111,18 +144,4 @@ func (a *app) writeRetirement(plan *v1alpha1.KMSRotationPlan) error {
 	}
 	fmt.Fprintf(a.stderr, "Review the manifest. Applying it approves the retirement. Then run: %s status %s\n", a.commandName(), plan.Name)
 	return nil
-}
-
-// injectedKeys are the labels and annotations that tools add to a live object.
-var injectedKeys = []string{
-	corev1.LastAppliedConfigAnnotation, v1alpha1.AnnotationRewritten,
-	"argocd.argoproj.io/tracking-id", "argocd.argoproj.io/installation-id",
-	"kustomize.toolkit.fluxcd.io/name", "kustomize.toolkit.fluxcd.io/namespace",
-	"meta.helm.sh/release-name", "meta.helm.sh/release-namespace",
-}
-
-func omitInjected(metadata map[string]string) map[string]string {
-	metadata = maps.Clone(metadata)
-	maps.DeleteFunc(metadata, func(key, _ string) bool { return slices.Contains(injectedKeys, key) })
-	return metadata
 }

@@ -70,28 +70,14 @@ func (s *scanSources) prepare(cmd *cobra.Command, getenv func(string) string) (e
 	return err
 }
 
-// scanAll scans every source. The caller must have observed that min_encryption_version settled.
-// canRepeat is false if a source is a snapshot, which waiting does not change.
-func (p *retirementPlanner) scanAll(ctx context.Context) (scans []retirement.Scan, canRepeat bool, err error) {
-	s, canRepeat := p.sources, true
-	for i, address := range s.addresses {
-		result, err := p.app.scanSource(ctx, address, s.server, evidence.Options{Prefix: s.prefix})
-		if err != nil {
-			return nil, false, err
-		}
-		if s.config != nil {
-			result.Verify(s.config, nil)
-		}
-		scan, isServer := result.Scan(), evidence.IsServerAddress(address)
-		// A management cluster stores many plans, but only this one dates the scan.
-		scan.Plans = slices.DeleteFunc(scan.Plans, func(name string) bool { return name != p.planName })
-		if len(s.afterRevisions) > 0 {
-			scan.AfterRevision = s.afterRevisions[i]
-		} else if isServer && len(scan.Plans) == 0 {
-			scan.AfterRevision = scan.Revision
-		}
-		canRepeat = canRepeat && (isServer || scan.Source == evidence.SourceKineSQLite && address != "-")
-		scans = append(scans, scan)
+// scanEtcd scans one source with the options of the command line.
+func (r *retireRun) scanEtcd(ctx context.Context, address string) (retirement.Scan, error) {
+	result, err := r.scanSource(ctx, address, r.sources.server, evidence.Options{Prefix: r.sources.prefix})
+	if err != nil {
+		return retirement.Scan{}, err
 	}
-	return scans, canRepeat, nil
+	if r.sources.config != nil {
+		result.Verify(r.sources.config, nil)
+	}
+	return result.Scan(), nil
 }

@@ -1,20 +1,26 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"slices"
 
 	"github.com/go-logr/logr"
 	"github.com/spf13/cobra"
 	apiresource "k8s.io/apimachinery/pkg/api/resource"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/klog/v2"
 
 	"github.com/baokms/baokms/internal/cli"
-	"github.com/baokms/baokms/internal/rewrite"
+	"github.com/baokms/baokms/internal/planclient"
 )
+
+// rewriteRun is one execution of the rewrite command.
+type rewriteRun struct {
+	*app
+	cluster     *kubeconfigFlags
+	planCluster kubeconfigFlags // zero if the plan is in the cluster being rewritten
+	options     planclient.RewriteOptions
+}
 
 func (a *app) rewriteCommand() *cobra.Command {
 	cmd := &cobra.Command{
@@ -62,23 +68,20 @@ the command at any time and run it again to resume. Afterward, run
 	flags := cmd.Flags()
 	flags.BoolVar(&run.options.DryRun, "dry-run", false, "report what a rewrite would do, without storing any object")
 	flags.BoolVar(&run.options.AllowChanges, "allow-changes", false, "store objects even if a mutating webhook or policy changes them")
-	flags.BoolVar(&run.allowPlaintext, "allow-plaintext", false, "continue if the API server writes plaintext, which decrypts the objects")
+	flags.BoolVar(&run.options.AllowPlaintext, "allow-plaintext", false, "continue if the API server writes plaintext, which decrypts the objects")
 	flags.UintVar(&run.options.Rate, "rate", 500, "maximum `number` of objects per second, or 0 for no limit")
 	flags.Func("etcd-quota", "etcd's --quota-backend-bytes as a `size` such as 8Gi (default from kubeadm's etcd pods, or 2Gi)", run.setQuota)
-	flags.BoolVar(&run.skipSpaceCheck, "skip-space-check", false, "do not check the database size or pause for compaction")
-	flags.BoolVar(&run.ignorePlans, "ignore-plans", false, "do not check plans and node reports, or record the rewrite")
-	flags.StringVar(&run.planName, "plan", "", "`name` of the cluster's KMSRotationPlan (default the plans of the cluster's own nodes)")
+	flags.BoolVar(&run.options.SkipSpaceCheck, "skip-space-check", false, "do not check the database size or pause for compaction")
+	flags.BoolVar(&run.options.IgnorePlans, "ignore-plans", false, "do not check plans and node reports, or record the rewrite")
+	flags.StringVar(&run.options.PlanName, "plan", "", "`name` of the cluster's KMSRotationPlan (default the plans of the cluster's own nodes)")
 	flags.StringVar(&run.planCluster.overrides.CurrentContext, "plan-context", "", "context `name` of the cluster that stores --plan")
 	flags.StringVar(&run.planCluster.kubeconfig, "plan-kubeconfig", "", "kubeconfig `file` of the cluster that stores --plan")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if run.hasPlanCluster() && run.planName == "" {
+		if run.hasPlanCluster() && run.options.PlanName == "" {
 			return cli.UsageError("--plan-context and --plan-kubeconfig require --plan")
 		}
 		ctx := klog.NewContext(cmd.Context(), logr.Discard()) // client-go would log errors that are also returned
-		if err := run.createRewriter(); err != nil {
-			return err
-		}
-		return run.rewriteResources(ctx, args)
+		return run.execute(ctx, args)
 	}
 	return cmd
 }
@@ -88,63 +91,42 @@ func (r *rewriteRun) setQuota(value string) error {
 	if err != nil || quota.Value() <= 0 {
 		return errors.New("specify a positive size, such as 8Gi or 8589934592")
 	}
-	r.quota = quota.Value()
+	r.options.Quota = quota.Value()
 	return nil
 }
 
-func (r *rewriteRun) createRewriter() error {
-	config, _, err := r.cluster.loadConfig()
-	if err != nil {
-		return err
-	}
-	r.line, r.options.OnProgress = cli.NewProgress(r.stderr, r.getenv), r.showProgress
-	r.rewriter, err = rewrite.New(config, r.options)
-	return runtimeError(err)
+func (r *rewriteRun) hasPlanCluster() bool {
+	return r.planCluster.kubeconfig != "" || r.planCluster.overrides.CurrentContext != ""
 }
 
-// rewriteResources resolves the names, checks the plans, runs the rewrite and records it.
-func (r *rewriteRun) rewriteResources(ctx context.Context, names []string) error {
-	served, discoveryErr := r.rewriter.DiscoverResources(ctx)
-	if len(served) == 0 {
-		return runtimeError(discoveryErr)
+// newPlanClient returns a client for the cluster that stores the plans.
+func (r *rewriteRun) newPlanClient() (*planclient.Client, error) {
+	if !r.hasPlanCluster() {
+		return r.cluster.newPlanClient()
 	}
-	resources, err := resolveResources(names, served)
-	if err != nil {
-		return runtimeError(errors.Join(err, discoveryErr))
-	}
-	planClient, err := r.newPlanClient()
+	cluster := r.planCluster
+	cluster.kubeconfig = cmp.Or(cluster.kubeconfig, r.cluster.kubeconfig)
+	return cluster.newPlanClient()
+}
+
+func (r *rewriteRun) execute(ctx context.Context, resources []string) error {
+	target, _, err := r.cluster.loadConfig()
 	if err != nil {
 		return err
 	}
-	plans, planErr := r.checkRewriteSafe(ctx, planClient)
-	// A dry run is useful while a plan is settling, so it reports the plan last.
-	if planErr != nil && !r.options.DryRun {
-		return planErr
+	client, err := r.newPlanClient()
+	if err != nil {
+		return err
 	}
-	if err := r.execute(ctx, resources); err != nil {
+	printer := &rewritePrinter{app: r.app, progress: cli.NewProgress(r.stderr, r.getenv)}
+	defer printer.progress.Clear()
+	o := r.options
+	o.Resources, o.Log, o.OnProgress = resources, printer.printLine, printer.showProgress
+	if err := client.Rewrite(ctx, target, o); err != nil {
 		return explainRewriteError(err)
 	}
-	if r.options.DryRun || r.allowPlaintext {
-		return planErr
-	}
-	for _, plan := range plans {
-		if err := recordRewrite(ctx, planClient, &plan, nameResources(&plan, resources, served)); err != nil {
-			r.printLine("Warning: the rewrite was not recorded in KMSRotationPlan %s: %v", plan.Name, err)
-		}
+	if !o.DryRun {
+		printer.printLine("Run '" + r.commandName() + " evidence' to verify how the objects are stored.")
 	}
 	return nil
-}
-
-// resolveResources maps names to API resources and removes duplicates.
-func resolveResources(names []string, served []*metav1.APIResourceList) (all []schema.GroupVersionResource, err error) {
-	for _, name := range names {
-		resource, err := rewrite.ResolveResource(name, served)
-		if err != nil {
-			return nil, err
-		}
-		if !slices.Contains(all, resource) {
-			all = append(all, resource)
-		}
-	}
-	return all, nil
 }

@@ -2,26 +2,20 @@ package main
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
-	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/baokms/baokms/api/v1alpha1"
 	"github.com/baokms/baokms/internal/cli"
+	"github.com/baokms/baokms/internal/planclient"
 	"github.com/baokms/baokms/internal/planclient/view"
 )
 
-const (
-	// defaultRotationTimeout covers promotion, settling and a rewrite with the default settings.
-	defaultRotationTimeout = 30 * time.Minute
-	// statusPollInterval is the delay between reads while the status command waits.
-	statusPollInterval = 2 * time.Second
-)
+// defaultRotationTimeout covers promotion, settling and a rewrite with the default settings.
+const defaultRotationTimeout = 30 * time.Minute
 
 // planConditions lists the values of --require.
 var planConditions = []string{
@@ -30,9 +24,6 @@ var planConditions = []string{
 	v1alpha1.ConditionPreflightPassed, v1alpha1.ConditionRewriteSafe, v1alpha1.ConditionRewritten,
 	v1alpha1.ConditionRetired, v1alpha1.ConditionMinimumSafe,
 }
-
-// errNeedsOperator ends the wait for a rotation that cannot finish unattended.
-var errNeedsOperator = errors.New("cannot continue until you perform its next step")
 
 // statusRun is one execution of the status command.
 type statusRun struct {
@@ -89,11 +80,11 @@ earlier if the nodes have the version and the plan needs a manual step.`,
 		if err := run.completeOptions(cmd, args); err != nil {
 			return err
 		}
-		reader, err := cluster.newReader()
+		client, err := cluster.newPlanClient()
 		if err != nil {
 			return err
 		}
-		return run.execute(cmd.Context(), reader)
+		return run.execute(cmd.Context(), client)
 	}
 	return cmd
 }
@@ -134,80 +125,26 @@ func (r *statusRun) completeOptions(cmd *cobra.Command, args []string) error {
 }
 
 // execute prints the last state that it read, whether or not that state meets the requirements.
-func (r *statusRun) execute(ctx context.Context, reader client.Reader) error {
-	plans, err := readPlans(ctx, reader, r.name)
+func (r *statusRun) execute(ctx context.Context, client *planclient.Client) error {
+	plans, err := client.ReadPlans(ctx, r.name)
 	if err != nil {
-		return err
+		return runtimeError(err)
 	}
 	if r.version > 0 && len(plans) > 1 && !r.all {
 		return cli.UsageError("the cluster has several plans; specify NAME or --all with --wait-for-version")
 	}
-	plans, result := r.waitForPlans(ctx, reader, plans)
+	progress := cli.NewProgress(r.stderr, r.getenv)
+	plans, result := client.WaitForPlans(ctx, plans, planclient.WaitOptions{
+		PlanName:    r.name,
+		Requirement: planclient.Requirement{Condition: r.condition, Version: r.version, Minimum: r.minimum},
+		Timeout:     r.timeout,
+		OnWait:      func(reason error) { progress.Show("Waiting: %v", reason) },
+	})
+	progress.Clear()
 	if err := r.printPlans(view.NewList(plans, time.Now())); err != nil {
 		return err
 	}
-	return result
-}
-
-// waitForPlans reads the plans until they meet the requirements, and returns their last state. It
-// retries failed reads, because an API server can restart during a long wait.
-func (r *statusRun) waitForPlans(
-	ctx context.Context, reader client.Reader, plans []v1alpha1.KMSRotationPlan,
-) ([]v1alpha1.KMSRotationPlan, error) {
-	waitCtx, cancel := context.WithTimeout(ctx, r.timeout)
-	defer cancel()
-	line := cli.NewProgress(r.stderr, r.getenv)
-	defer line.Clear()
-	result := r.checkPlans(plans)
-	for result != nil && r.timeout > 0 && !errors.Is(result, errNeedsOperator) {
-		line.Show("Waiting: %v", result)
-		select {
-		case <-waitCtx.Done():
-			if ctx.Err() != nil {
-				return plans, fmt.Errorf("interrupted: %w", result)
-			}
-			return plans, fmt.Errorf("timed out after %s: %w", r.timeout, result)
-		case <-time.After(statusPollInterval):
-		}
-		switch latest, err := readPlans(waitCtx, reader, r.name); {
-		case err == nil:
-			plans, result = latest, r.checkPlans(latest)
-		case waitCtx.Err() == nil:
-			result = err
-		}
-	}
-	return plans, result
-}
-
-// checkPlans returns an error for the first plan that does not meet the requirements.
-func (r *statusRun) checkPlans(plans []v1alpha1.KMSRotationPlan) error {
-	if r.condition == "" {
-		return nil
-	}
-	for i := range plans {
-		if err := r.checkPlan(view.New(&plans[i], time.Now())); err != nil {
-			return cli.Exit(cli.ExitCheckFailed, err)
-		}
-	}
-	return nil
-}
-
-func (r *statusRun) checkPlan(v view.View) error {
-	explanation, waitingFor := v.ExplainUnmet(r.condition), v.Status.Next.WaitingFor
-	switch {
-	case v.Stale:
-		return fmt.Errorf("plan %s is stale, so %s is unknown", v.Name, r.condition)
-	case v.Status.ActiveTransitVersion < r.version:
-		return fmt.Errorf("the nodes of plan %s have not converged on version %d", v.Name, r.version)
-	case explanation == "" && v.Status.SafeMinDecryptionVersion < r.minimum:
-		return fmt.Errorf("the nodes of plan %s retain version %d; do not raise min_decryption_version to %d",
-			v.Name, v.Status.SafeMinDecryptionVersion, r.minimum)
-	case explanation == "":
-		return nil
-	case r.version > 0 && (waitingFor == v1alpha1.WaitingForOperator || waitingFor == v1alpha1.WaitingForRepair):
-		return fmt.Errorf("plan %s %w", v.Name, errNeedsOperator)
-	}
-	return fmt.Errorf("plan %s is not %s: %s", v.Name, r.condition, explanation)
+	return planError(result)
 }
 
 func (r *statusRun) printPlans(list view.List) error {

@@ -17,12 +17,13 @@ import (
 
 	"github.com/baokms/baokms/api/v1alpha1"
 	"github.com/baokms/baokms/internal/cli"
+	"github.com/baokms/baokms/internal/planclient"
 	"github.com/baokms/baokms/internal/planclient/view"
 )
 
 // scriptedReader returns one state for each List call and repeats the last. A nil state is an error.
 type scriptedReader struct {
-	client.Reader
+	client.Client
 	states [][]v1alpha1.KMSRotationPlan
 }
 
@@ -57,7 +58,7 @@ func executeStatus(t *testing.T, run statusRun, states [][]v1alpha1.KMSRotationP
 	var stdout bytes.Buffer
 	run.app, run.output = &app{stdout: &stdout, stderr: io.Discard}, new(cli.JSON)
 	cmd := &cobra.Command{SilenceUsage: true, RunE: func(*cobra.Command, []string) error {
-		return run.execute(t.Context(), &scriptedReader{states: states})
+		return run.execute(t.Context(), planclient.New(&scriptedReader{states: states}))
 	}}
 	cmd.SetErr(io.Discard)
 	code := cli.Run(t.Context(), cmd, nil, nil)
@@ -103,13 +104,13 @@ func TestStatusChecksAndWaits(t *testing.T) {
 		{"only an earlier minimum is safe", statusRun{condition: v1alpha1.ConditionMinimumSafe, minimum: 3}, states{{retired}},
 			cli.ExitCheckFailed, 0, view.Kind},
 		{"no plans", check, states{{}}, cli.ExitRuntime, 0, ""},
-		{"condition after a manual step", wait, states{{manual}, {ready}}, cli.ExitOK, statusPollInterval, view.Kind},
+		{"condition after a manual step", wait, states{{manual}, {ready}}, cli.ExitOK, planclient.StatusPollInterval, view.Kind},
 		{"rotation with restarts", rotation, states{{previous}, nil, {expired}, {settling}, {ready}},
-			cli.ExitOK, 4 * statusPollInterval, view.Kind},
+			cli.ExitOK, 4 * planclient.StatusPollInterval, view.Kind},
 		{"version already passed", rotation, states{{later}}, cli.ExitOK, 0, view.Kind},
 		{"key never rotated", rotation, states{{previous}}, cli.ExitCheckFailed, time.Minute, view.Kind},
 		{"lasting outage", rotation, states{{previous}, nil}, cli.ExitRuntime, time.Minute, view.Kind},
-		{"manual step", rotation, states{{settling}, {manual}}, cli.ExitCheckFailed, statusPollInterval, view.Kind},
+		{"manual step", rotation, states{{settling}, {manual}}, cli.ExitCheckFailed, planclient.StatusPollInterval, view.Kind},
 		{"stalled", rotation, states{{stalled}}, cli.ExitCheckFailed, 0, view.Kind},
 		{"version and condition", rewrite, states{{manual}}, cli.ExitOK, 0, view.Kind},
 		{"ambiguous version", rotation, states{{ready, later}}, cli.ExitUsage, 0, ""},

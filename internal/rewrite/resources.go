@@ -73,6 +73,20 @@ func ResolveResource(name string, served []*metav1.APIResourceList) (schema.Grou
 	return best, nil
 }
 
+// ResolveResources calls ResolveResource for each name, and removes duplicates.
+func ResolveResources(names []string, served []*metav1.APIResourceList) (all []schema.GroupVersionResource, err error) {
+	for _, name := range names {
+		resource, err := ResolveResource(name, served)
+		if err != nil {
+			return nil, err
+		}
+		if !slices.Contains(all, resource) {
+			all = append(all, resource)
+		}
+	}
+	return all, nil
+}
+
 // Ranks of API groups. The core group has rank 0.
 const (
 	rankBuiltIn         = iota + 1

@@ -74,3 +74,14 @@ func TestResolveResource(t *testing.T) {
 		}
 	}
 }
+
+func TestResolveResourcesRemovesDuplicates(t *testing.T) {
+	served := []*metav1.APIResourceList{{GroupVersion: "v1",
+		APIResources: []metav1.APIResource{{Name: "services", Verbs: metav1.Verbs{"list", "patch"}}}}}
+	if got, err := ResolveResources([]string{"services/specs", "services"}, served); err != nil || len(got) != 1 {
+		t.Errorf("two names for one resource resolved to %v, %v; want one resource", got, err)
+	}
+	if _, err := ResolveResources([]string{"services", "things"}, served); err == nil {
+		t.Error("an unknown resource did not cause an error")
+	}
+}
