@@ -1,23 +1,12 @@
 package main
 
 import (
-	"cmp"
-	"errors"
-	"fmt"
 	"net"
-	"net/http"
-	"net/url"
 
 	"github.com/spf13/cobra"
-	authenticationv1 "k8s.io/api/authentication/v1"
-	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/client-go/rest"
-	"sigs.k8s.io/controller-runtime/pkg/client"
 
-	"github.com/baokms/baokms/api/v1alpha1"
 	"github.com/baokms/baokms/internal/cli"
-	"github.com/baokms/baokms/internal/process"
 	"github.com/baokms/baokms/internal/reporter"
 )
 
@@ -75,53 +64,26 @@ The exit code is 5 if the reporter cannot start.`,
 				return err
 			}
 		}
-		scheme := runtime.NewScheme()
-		if err := errors.Join(v1alpha1.AddToScheme(scheme), authenticationv1.AddToScheme(scheme), corev1.AddToScheme(scheme)); err != nil {
-			return err
+		if o.Client, err = reporter.NewClient(config); err != nil {
+			return runtimeError(err)
 		}
-		apiClient, err := client.New(config, client.Options{Scheme: scheme})
-		if err != nil {
-			return runtimeError(fmt.Errorf("creating the Kubernetes client: %w", err))
-		}
-		logger := logs.setUpLogger(a.stderr)
-		o.Client, o.Logger = apiClient, logger
+		o.Logger = logs.setUpLogger(a.stderr)
 		r, err := reporter.New(o)
 		if err != nil {
 			return cli.Exit(cli.ExitUsage, err)
 		}
-		// The manager provides health probes and graceful shutdown. Its cache is not used.
-		m, err := process.NewManager(config, process.Options{HealthProbeBindAddress: *probes, Logger: logger}, process.Component{Scheme: scheme})
-		if err != nil {
-			return runtimeError(err)
-		}
-		readyCheck := func(*http.Request) error { return r.Ready() }
-		err = errors.Join(m.Add(r), m.AddReadyzCheck("report", readyCheck))
-		if *renew {
-			err = errors.Join(err, m.Add(&reporter.TokenRenewer{File: config.BearerTokenFile, Client: apiClient, Logger: logger}))
-		}
-		if err != nil {
-			return runtimeError(fmt.Errorf("setting up the node reporter: %w", err))
-		}
-		return runAndLog(logger, "reporter", func() error { return m.Start(cmd.Context()) }, "node", o.Node)
+		options := reporter.RunOptions{HealthProbeBindAddress: *probes, RenewToken: *renew}
+		return runAndLog(o.Logger, "reporter", func() error { return r.Run(cmd.Context(), config, options) }, "node", o.Node)
 	}
 	return cmd
 }
 
-// localAPIServerConfig returns a copy of config that connects to address. The certificate is still
-// verified against the original server name, so it need not include address, and the token is sent
-// only to an API server of the same cluster.
+// localAPIServerConfig validates the address of the local API server and returns its configuration.
 func localAPIServerConfig(config *rest.Config, address string) (*rest.Config, error) {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil || host == "" || port == "" {
 		return nil, cli.UsageError("--api-server-metrics must be HOST:PORT; enclose an IPv6 address in brackets")
 	}
-	server, _, err := rest.DefaultServerUrlFor(config)
-	if err != nil {
-		return nil, runtimeError(fmt.Errorf("reading the API server's URL: %w", err))
-	}
-	local := rest.CopyConfig(config)
-	local.Host = "https://" + net.JoinHostPort(host, port)
-	local.ServerName = cmp.Or(config.ServerName, server.Hostname())
-	local.Proxy = func(*http.Request) (*url.URL, error) { return nil, nil } // never proxy a node-local connection
-	return local, nil
+	local, err := reporter.NewAPIServerConfig(config, host, port)
+	return local, runtimeError(err)
 }

@@ -1,10 +1,12 @@
 package reporter
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
 	"net/url"
 	"time"
@@ -30,6 +32,21 @@ const (
 	metricsForbidden   = "MetricsForbidden"
 	metricsUnexpected  = "MetricsUnexpected"
 )
+
+// NewAPIServerConfig returns a copy of config for Options.APIServer that connects to host and port.
+// The certificate is still verified against the original server name, so it need not include host,
+// and the token is sent only to an API server of the same cluster.
+func NewAPIServerConfig(config *rest.Config, host, port string) (*rest.Config, error) {
+	server, _, err := rest.DefaultServerUrlFor(config)
+	if err != nil {
+		return nil, fmt.Errorf("reading the API server's URL: %w", err)
+	}
+	local := rest.CopyConfig(config)
+	local.Host = "https://" + net.JoinHostPort(host, port)
+	local.ServerName = cmp.Or(config.ServerName, server.Hostname())
+	local.Proxy = func(*http.Request) (*url.URL, error) { return nil, nil } // never proxy a node-local connection
+	return local, nil
+}
 
 // apiServerScraper reads the metrics of the kube-apiserver on this node.
 type apiServerScraper struct {
