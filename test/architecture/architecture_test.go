@@ -103,6 +103,35 @@ func TestControllersDoNotImportProvider(t *testing.T) {
 	}
 }
 
+// A command that cannot read the cluster or evaluate a plan cannot decide what is safe.
+func TestCommandsImportNoKubernetesClientOrDecisionLogic(t *testing.T) {
+	for path, p := range listPackages(t, false, "./cmd/...") {
+		for _, imported := range p.Imports {
+			if isUnder(imported,
+				"sigs.k8s.io/controller-runtime/pkg/client", "k8s.io/client-go/kubernetes", "k8s.io/client-go/dynamic",
+				module+"internal/controller/kmsrotationplan/assess", module+"internal/controller/openbaocluster/decide",
+			) {
+				t.Errorf("%s must not import %s; move that code to a package under internal/", path, imported)
+			}
+		}
+	}
+}
+
+func TestControllersDoNotImportPlanClient(t *testing.T) {
+	for _, p := range listPackages(t, false, "./internal/controller/...", "./internal/reporter") {
+		assertNoDependency(t, p, module+"internal/planclient")
+	}
+}
+
+// Packages return typed errors, and the commands map them to exit codes.
+func TestOnlyCommandsChooseExitCodes(t *testing.T) {
+	for path, p := range listPackages(t, false, "./internal/...") {
+		if !isTestCode(path) {
+			assertNoDependency(t, p, module+"internal/cli")
+		}
+	}
+}
+
 // Other modules must be able to construct every API type.
 func TestAPIDoesNotImportInternalPackages(t *testing.T) {
 	for _, p := range listPackages(t, false, "./api/...") {
