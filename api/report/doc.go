@@ -1,5 +1,6 @@
 // Package report defines version v1 of the documents that a provider serves on its report socket.
-// The manager's node reporter consumes them. See docs/design/observability.md.
+// The manager's node reporter consumes them. See docs/design/observability.md. The commands of both
+// binaries report their checks with the same Check and Result types.
 //
 // # Guarantees
 //

@@ -1,7 +1,5 @@
 package report
 
-import "slices"
-
 // ConfidenceLimited is the only value of Preflight.Confidence. The state of a single node cannot
 // prove that a key version is no longer needed.
 const ConfidenceLimited = "limited"
@@ -27,19 +25,6 @@ var CheckIDs = []string{
 	CheckKeyIDDeterministic, CheckStatusConsistency,
 }
 
-// Result is the outcome of a check.
-type Result string
-
-// Check results, in order of increasing severity.
-const (
-	Pass    Result = "pass"
-	Warn    Result = "warn"
-	Unknown Result = "unknown" // not evaluated; must not be treated as a pass
-	Fail    Result = "fail"
-)
-
-var resultsBySeverity = []Result{Pass, Warn, Unknown, Fail}
-
 // Basis identifies the observation on which a result is based. Observations has its timestamp.
 type Basis string
 
@@ -58,6 +43,8 @@ type Preflight struct {
 	// Result is the most severe result of all checks.
 	Result Result `json:"result"`
 	// Checks lists the individual results. The set of checks depends on the provider's release.
+	// None is skipped. Each has a basis, and has a reason, a message and a next step if and only if
+	// it did not pass.
 	//
 	// +listType=atomic
 	Checks []Check `json:"checks"`
@@ -65,23 +52,6 @@ type Preflight struct {
 	//
 	// +listType=atomic
 	CannotKnow []string `json:"cannotKnow"`
-}
-
-// Check is the result of one preflight check. Reason, Message and NextStep are set if and only if
-// the check did not pass.
-type Check struct {
-	// ID identifies the check, for example transit.key.
-	ID string `json:"id"`
-	// Result is pass, warn, unknown or fail. Unknown must not be treated as a pass.
-	Result Result `json:"result"`
-	// Basis identifies the observation on which the result is based.
-	Basis Basis `json:"basis"`
-	// Reason is a stable, machine-readable code.
-	Reason string `json:"reason,omitempty"`
-	// Message describes the finding.
-	Message string `json:"message,omitempty"`
-	// NextStep describes how to resolve the finding.
-	NextStep string `json:"nextStep,omitempty"`
 }
 
 // Limitations is the value of Preflight.CannotKnow. See verify-rotation in
@@ -93,18 +63,4 @@ var Limitations = []string{
 	"whether every API server uses the active key: API servers poll Status about once a minute " +
 		"and cache the last successful response for about three minutes",
 	"whether OpenBao or this node's state files have changed since the observations in this report",
-}
-
-// WorstResult returns the most severe result among checks, or Unknown if checks is empty.
-func WorstResult(checks []Check) Result {
-	if len(checks) == 0 {
-		return Unknown
-	}
-	worst := Pass
-	for _, c := range checks {
-		if slices.Index(resultsBySeverity, c.Result) > slices.Index(resultsBySeverity, worst) {
-			worst = c.Result
-		}
-	}
-	return worst
 }

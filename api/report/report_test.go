@@ -146,7 +146,10 @@ func TestWorstResult(t *testing.T) {
 	}{
 		{nil, Unknown},
 		{[]Result{Pass, Pass}, Pass},
+		{[]Result{Skip, Pass}, Pass},
 		{[]Result{Pass, Warn, Pass}, Warn},
+		{[]Result{Warn, Skip}, Warn},
+		{[]Result{Skip, Unknown, Skip}, Unknown},
 		{[]Result{Warn, Unknown, Pass}, Unknown},
 		{[]Result{Fail, Unknown, Warn}, Fail},
 		{[]Result{Unknown, Fail}, Fail},

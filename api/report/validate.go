@@ -212,12 +212,15 @@ func (p Preflight) validate() error {
 		require(len(p.CannotKnow) > 0, "preflight.cannotKnow is empty"))
 }
 
+// validate checks an entry of Preflight.Checks. It rejects Skip, which would let a report pass
+// without evaluating a check.
 func (c Check) validate() error {
 	details := []string{c.Reason, c.Message, c.NextStep}
 	empty := slices.Equal(details, []string{"", "", ""})
 	return cmp.Or(
 		require(matchesCharset(checkIDChars, c.ID, 1, maxCode), "preflight.checks contains a malformed id"),
-		require(slices.Contains(resultsBySeverity, c.Result), "preflight.checks contains an unsupported result"),
+		require(slices.Contains([]Result{Pass, Warn, Unknown, Fail}, c.Result), "preflight.checks contains an unsupported result"),
+		require(c.Impact == "" && len(c.SkippedBecause) == 0, "preflight.checks entries must not set impact or skippedBecause"),
 		require(slices.Contains([]Basis{BasisMetadata, BasisDeep, BasisState, BasisMemory}, c.Basis),
 			"preflight.checks contains an unsupported basis"),
 		require((c.Result == Pass) == empty, "preflight.checks entries must have a reason if and only if they did not pass"),

@@ -3,6 +3,7 @@ package main
 import (
 	"github.com/spf13/cobra"
 
+	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/cli"
 	"github.com/baokms/baokms/internal/evidence"
 )
@@ -86,7 +87,7 @@ IDs, the provider's configuration. Both checks use exit codes 4 and 6.`,
 			return runtimeError(err)
 		}
 		line.Clear()
-		var results []evidence.Result
+		var results []report.Result
 		if config != nil {
 			result.Verify(config, verdict.ignored)
 			results = append(results, result.Verdict.Result)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/cli"
 	"github.com/baokms/baokms/internal/evidence"
 )
@@ -53,11 +54,11 @@ func (f *verdictFlags) loadConfig(cmd *cobra.Command) (*evidence.EncryptionConfi
 }
 
 // exitWithResults returns the error that sets the exit code for the requested checks.
-func exitWithResults(results ...evidence.Result) error {
+func exitWithResults(results ...report.Result) error {
 	switch {
-	case slices.Contains(results, evidence.ResultFailed):
+	case slices.Contains(results, report.Fail):
 		return cli.SilentExit(cli.ExitCheckFailed)
-	case slices.Contains(results, evidence.ResultUnknown):
+	case slices.Contains(results, report.Unknown):
 		return cli.SilentExit(exitInconclusive)
 	default:
 		return nil

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
 
+	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/cli"
 	"github.com/baokms/baokms/internal/cli/clitest"
 	"github.com/baokms/baokms/internal/provider/cli/output"
@@ -289,8 +290,8 @@ func TestDoctorWithoutConfiguration(t *testing.T) {
 	if err := json.Unmarshal([]byte(got.stdout), &r); err != nil {
 		t.Fatalf("%v: %+v", err, got)
 	}
-	if got.code != cli.ExitCheckFailed || got.stderr != "" || r.Kind != output.KindDoctor || r.Result != output.Fail ||
-		len(r.Checks) != 24 || r.Checks[0].ID != "config.valid" || r.Checks[0].Result != output.Fail {
+	if got.code != cli.ExitCheckFailed || got.stderr != "" || r.Kind != output.KindDoctor || r.Result != report.Fail ||
+		len(r.Checks) != 24 || r.Checks[0].ID != "config.valid" || r.Checks[0].Result != report.Fail {
 		t.Errorf("exit %d, stderr %q, report %+v", got.code, got.stderr, r)
 	}
 	text := execute(t, nil, "doctor", "--config", "/nowhere/config.yaml")

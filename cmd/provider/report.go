@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/cli"
 	"github.com/baokms/baokms/internal/provider/cli/doctor"
 	"github.com/baokms/baokms/internal/provider/cli/output"
@@ -57,7 +58,7 @@ func (a *app) handleResult(r *output.Report, err error, format string) error {
 		return err
 	case err != nil:
 		return cli.Exit(cli.ExitRuntime, err)
-	case r.Result == output.Fail:
+	case r.Result == report.Fail:
 		return errCheckFailed
 	}
 	return nil

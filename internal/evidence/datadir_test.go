@@ -25,13 +25,13 @@ func TestScanDataDirectory(t *testing.T) {
 		content []byte
 		want    string
 	}{
-		"member/wal/encrypted.wal":   {slices.Concat(encrypted, encrypted, zeros), "Unknown"},
-		"member/wal/plaintext.wal":   {slices.Concat(encrypted, plain, zeros), "Failed residual"},
-		"member/wal/torn.wal.broken": {slices.Concat(encrypted, plain[:150]), "Failed residual fragments"},
-		"member/wal/0.tmp":           {slices.Concat(zeros, plain[100:150]), "Unknown fragments"},
-		"member/snap/db.tmp.1":       {oldDB, "Failed residual"},
-		"member/snap/0001.snap.db":   {appendHash(buildEncryptedDB()), "Unknown"},
-		"backup.db.gz":               {compressGzip(buildEncryptedDB()), "Unknown fragments"},
+		"member/wal/encrypted.wal":   {slices.Concat(encrypted, encrypted, zeros), "unknown"},
+		"member/wal/plaintext.wal":   {slices.Concat(encrypted, plain, zeros), "fail residual"},
+		"member/wal/torn.wal.broken": {slices.Concat(encrypted, plain[:150]), "fail residual fragments"},
+		"member/wal/0.tmp":           {slices.Concat(zeros, plain[100:150]), "unknown fragments"},
+		"member/snap/db.tmp.1":       {oldDB, "fail residual"},
+		"member/snap/0001.snap.db":   {appendHash(buildEncryptedDB()), "unknown"},
+		"backup.db.gz":               {compressGzip(buildEncryptedDB()), "unknown fragments"},
 	} {
 		dir := t.TempDir()
 		must(0, os.MkdirAll(filepath.Join(dir, "member/snap"), 0o700))
@@ -52,7 +52,7 @@ func TestVerdictIsUnknownForDataDirectoryWithoutWAL(t *testing.T) {
 	must(0, os.MkdirAll(filepath.Join(dir, "member/snap"), 0o700))
 	must(0, os.WriteFile(filepath.Join(dir, "member/snap/db"), buildEncryptedDB(), 0o600))
 	got := summarizeVerdict(must(ScanPath(t.Context(), dir, Options{})), secretsRule, CheckCompleteness, CheckFragments)
-	if want := "Unknown residual completeness"; got != want {
+	if want := "unknown residual fragments completeness"; got != want {
 		t.Errorf("the verdict is %q, want %q", got, want)
 	}
 }

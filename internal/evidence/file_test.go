@@ -102,11 +102,11 @@ func TestScanLabelsDatabaseFileIncomplete(t *testing.T) {
 	if s := e.Scan(); s.Incomplete == "" || s.Source != SourceEtcdDatabase || len(s.Needs) != 1 {
 		t.Errorf("unexpected scan: %+v", s)
 	}
-	if got := summarizeVerdict(e, secretsRule); got != "Unknown completeness" {
-		t.Errorf("the verdict is %q, want Unknown", got)
+	if got := summarizeVerdict(e, secretsRule); got != "unknown completeness" {
+		t.Errorf("the verdict is %q, want unknown", got)
 	}
-	if got := summarizeVerdict(e, secretsRule, CheckCompleteness); got != "Passed completeness" {
-		t.Errorf("the verdict without the check is %q, want Passed", got)
+	if got := summarizeVerdict(e, secretsRule, CheckCompleteness); got != "pass completeness" {
+		t.Errorf("the verdict without the check is %q, want pass", got)
 	}
 }
 

@@ -89,12 +89,12 @@ func TestVerdictNeverPassesWithMarkerInFreePages(t *testing.T) {
 			e := must(Scan(t.Context(), tempFile(t, snapshot), Options{}))
 			verdict := summarizeVerdict(e, secretsRule)
 			verdicts[verdict]++
-			if verdict == "Passed" || strings.Contains(e.Text()+string(must(json.Marshal(e))), residueMarker) {
+			if verdict == "pass" || strings.Contains(e.Text()+string(must(json.Marshal(e))), residueMarker) {
 				t.Fatalf("seed %d, step %d: the verdict is %q:\n%s", seed, step, verdict, e.Text())
 			}
 		}
 	}
-	if verdicts["Failed residual"] == 0 || verdicts["Failed residual fragments"] == 0 {
+	if verdicts["fail residual"] == 0 || verdicts["fail residual fragments"] == 0 {
 		t.Errorf("the test did not produce both whole and partial values: %v", verdicts)
 	}
 }
@@ -105,7 +105,7 @@ func TestVerdictPassesOnBusyDatabase(t *testing.T) {
 	for step := range 60 {
 		store.putTraffic(random)
 		e := must(Scan(t.Context(), tempFile(t, store.snapshot()), Options{}))
-		if verdict := summarizeVerdict(e, secretsRule); verdict != "Passed" {
+		if verdict := summarizeVerdict(e, secretsRule); verdict != "pass" {
 			t.Fatalf("step %d: the verdict is %q: %+v", step, verdict, e.Residue)
 		}
 	}
@@ -118,7 +118,7 @@ func TestVerdictNeverPassesWithMarkerInPageSlack(t *testing.T) {
 		marked := slices.Clone(db)
 		copy(marked[end-len(residueMarker):], residueMarker)
 		e := must(Scan(t.Context(), tempFile(t, appendHash(marked)), Options{}))
-		if verdict := summarizeVerdict(e, secretsRule); verdict != "Unknown fragments" {
+		if verdict := summarizeVerdict(e, secretsRule); verdict != "unknown fragments" {
 			t.Errorf("page %d: the verdict is %q", end/pageSize-1, verdict)
 		}
 	}
@@ -130,7 +130,7 @@ func TestVerdictFailsForResidueOfFormerProvider(t *testing.T) {
 		store.put(change{"/registry/secrets/a/b", value}, change{"/registry/secrets/a/b", encryptedValue("kms-a", 1, 9)})
 		store.discard(1)
 		e := must(Scan(t.Context(), tempFile(t, store.snapshot()), Options{}))
-		if verdict := summarizeVerdict(e, secretsRule); verdict != "Failed residual" {
+		if verdict := summarizeVerdict(e, secretsRule); verdict != "fail residual" {
 			t.Errorf("%.20q: the verdict is %q", value, verdict)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/text"
 )
 
@@ -15,7 +16,7 @@ type KeyCheck struct {
 	// Method is MethodDecryption or MethodMetadata.
 	Method string `json:"method"`
 	// Result applies to the live objects in the scope. Older revisions only add Problems.
-	Result Result `json:"result"`
+	Result report.Result `json:"result"`
 	// Observed states what was decrypted or compared.
 	Observed string       `json:"observed"`
 	Problems []KeyProblem `json:"problems"`
@@ -52,13 +53,13 @@ const (
 
 // setKeyCheck stores the outcome of a check in e.KeyCheck and derives its result.
 func (e *Evidence) setKeyCheck(method, observed string, problems []KeyProblem) {
-	check := &KeyCheck{Method: method, Result: ResultPassed, Observed: observed,
+	check := &KeyCheck{Method: method, Result: report.Pass, Observed: observed,
 		Problems: append([]KeyProblem{}, problems...), NotChecked: e.findKeyCheckGaps()}
 	switch {
 	case slices.ContainsFunc(problems, func(p KeyProblem) bool { return p.Live > 0 && p.Reason != KeyUnknown }):
-		check.Result = ResultFailed
+		check.Result = report.Fail
 	case slices.ContainsFunc(problems, func(p KeyProblem) bool { return p.Live > 0 }), len(check.NotChecked) > 0:
-		check.Result = ResultUnknown
+		check.Result = report.Unknown
 	}
 	e.KeyCheck = check
 }
@@ -102,7 +103,7 @@ func (e Evidence) writeKeyCheck(page *text.Page) {
 		page.Paragraph("", 0, "Not checked: "+gap+".")
 	}
 	page.Paragraph("", 0, fmt.Sprintf("Key check (%s): %s. %s", check.Method, check.Result, check.Observed))
-	if check.Method == MethodDecryption && check.Result == ResultPassed {
+	if check.Method == MethodDecryption && check.Result == report.Pass {
 		page.Paragraph("", 0, fmt.Sprintf("The live objects under %s are decryptable.", strings.Join(e.Scope.ObservedPrefixes, ", ")))
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/api/retirement"
 	"github.com/baokms/baokms/internal/testutil/goldentest"
 )
@@ -46,7 +47,7 @@ func TestCompareKey(t *testing.T) {
 		raised  = `{"data": {"latest_version": 4, "min_available_version": 0, "min_decryption_version": 4, "keys": {"4": 1715803300}}}`
 		trimmed = `{"data": {"latest_version": 4, "min_available_version": 4, "min_decryption_version": 4, "keys": {"4": 1715803300}}}`
 	)
-	report := string(must(os.ReadFile("../../api/report/testdata/node-healthy.json")))
+	nodeReport := string(must(os.ReadFile("../../api/report/testdata/node-healthy.json")))
 	live := KeyUsage{ScanNeed: retirement.ScanNeed{ProviderName: "kms-a", KeyIDHash: v3KeyIDHash,
 		TransitVersion: 3, Resource: "secrets", Live: 2, Retained: 1}}
 	retained := live
@@ -57,20 +58,20 @@ func TestCompareKey(t *testing.T) {
 		need   KeyUsage
 		others []OtherUsage
 		files  []string
-		want   Result
+		want   report.Result
 		reason string
 	}{
-		"versions-only":  {live, nil, []string{key}, ResultPassed, ""},
-		"matching-key":   {live, nil, []string{key, configuration}, ResultPassed, ""},
-		"other-provider": {live, []OtherUsage{otherUsage("aescbc", "things", 1, 0)}, []string{key, configuration}, ResultUnknown, ""},
-		"recreated":      {live, nil, []string{configuration, recreated}, ResultFailed, KeyReplaced},
-		"restored":       {live, nil, []string{restored}, ResultFailed, KeyMissing},
-		"forbidden":      {live, nil, []string{raised}, ResultFailed, KeyForbidden},
-		"trimmed":        {live, nil, []string{trimmed}, ResultFailed, KeyTrimmed},
-		"old-revision":   {retained, nil, []string{trimmed}, ResultUnknown, KeyTrimmed},
-		"node-report":    {reported, nil, []string{report}, ResultFailed, KeyForbidden},
-		"retired":        {reported, nil, []string{key, report}, ResultFailed, KeyRetired},
-		"unknown":        {live, []OtherUsage{otherUsage(Unknown, "things", 1, 0)}, []string{key, configuration}, ResultUnknown, ""},
+		"versions-only":  {live, nil, []string{key}, report.Pass, ""},
+		"matching-key":   {live, nil, []string{key, configuration}, report.Pass, ""},
+		"other-provider": {live, []OtherUsage{otherUsage("aescbc", "things", 1, 0)}, []string{key, configuration}, report.Unknown, ""},
+		"recreated":      {live, nil, []string{configuration, recreated}, report.Fail, KeyReplaced},
+		"restored":       {live, nil, []string{restored}, report.Fail, KeyMissing},
+		"forbidden":      {live, nil, []string{raised}, report.Fail, KeyForbidden},
+		"trimmed":        {live, nil, []string{trimmed}, report.Fail, KeyTrimmed},
+		"old-revision":   {retained, nil, []string{trimmed}, report.Unknown, KeyTrimmed},
+		"node-report":    {reported, nil, []string{nodeReport}, report.Fail, KeyForbidden},
+		"retired":        {reported, nil, []string{key, nodeReport}, report.Fail, KeyRetired},
+		"unknown":        {live, []OtherUsage{otherUsage(Unknown, "things", 1, 0)}, []string{key, configuration}, report.Unknown, ""},
 	} {
 		k, err := ReadTransitKey(writeFiles(t, c.files...))
 		if err != nil {

@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/text"
 )
 
@@ -53,7 +54,7 @@ func (e Evidence) writeVerdict(page *text.Page) {
 	if e.Verdict == nil {
 		if len(e.exposedResidue()) > 0 {
 			page.Paragraph("", 0, residueRemedy)
-		} else if fragments := e.checkFragments(); fragments.Result != ResultPassed {
+		} else if fragments := e.checkFragments(); fragments.Result != report.Pass {
 			page.Paragraph("", 0, fragments.Message)
 		}
 		page.Paragraph("", 0, "Encryption was not verified, and plaintext is listed only for Secrets and partly encrypted resources. "+
@@ -62,10 +63,10 @@ func (e Evidence) writeVerdict(page *text.Page) {
 	}
 	var ignored []string
 	for _, check := range e.Verdict.Checks {
-		label := fmt.Sprintf("  %-8s %-13s ", check.Result, check.Name)
+		label := fmt.Sprintf("  %-8s %-13s ", check.Result, check.ID)
 		page.Paragraph(label, len(label), check.Message)
-		if check.Ignored {
-			ignored = append(ignored, check.Name)
+		if check.Result == report.Skip {
+			ignored = append(ignored, check.ID)
 		}
 	}
 	page.Blank()

@@ -5,19 +5,11 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/baokms/baokms/api/report"
 )
 
-// Result is the outcome of a check or of a verdict.
-type Result string
-
-// Values of Result.
-const (
-	ResultPassed  Result = "Passed"
-	ResultFailed  Result = "Failed"
-	ResultUnknown Result = "Unknown"
-)
-
-// Names of the checks in a Verdict.
+// IDs of the checks in a Verdict.
 const (
 	CheckLive         = "live"
 	CheckRetained     = "retained"
@@ -31,10 +23,11 @@ var OptionalChecks = []string{CheckRetained, CheckResidual, CheckFragments, Chec
 
 // Verdict states whether the scanned data is encrypted as an EncryptionConfiguration requires.
 type Verdict struct {
-	// Result is Failed if a check failed, or else Unknown if a check is unknown. Ignored checks do
-	// not count.
-	Result Result  `json:"result"`
-	Checks []Check `json:"checks"`
+	// Result is the worst result among Checks: pass, unknown or fail.
+	Result report.Result `json:"result"`
+	// Checks have an ID, a result and a message that includes the remedy. An ignored check has the
+	// result skip and keeps its message.
+	Checks []report.Check `json:"checks"`
 	// EncryptionConfigSHA256 is the checksum of the configuration file, in hexadecimal.
 	EncryptionConfigSHA256 string `json:"encryptionConfigSHA256"`
 	// CoveredResources lists the resources with live objects that the configuration covers, as
@@ -45,16 +38,8 @@ type Verdict struct {
 	UnmatchedResources []string `json:"unmatchedResources,omitempty"`
 }
 
-// Check is one part of a Verdict.
-type Check struct {
-	Name    string `json:"name"`
-	Result  Result `json:"result"`
-	Ignored bool   `json:"ignored,omitempty"`
-	Message string `json:"message"`
-}
-
-func newCheck(name string, result Result, format string, values ...any) Check {
-	return Check{Name: name, Result: result, Message: fmt.Sprintf(format, values...)}
+func newCheck(id string, result report.Result, format string, values ...any) report.Check {
+	return report.Check{ID: id, Result: result, Message: fmt.Sprintf(format, values...)}
 }
 
 // Verify compares the scan with config and sets e.Verdict. ignored is a subset of OptionalChecks.
@@ -63,16 +48,15 @@ func (e *Evidence) Verify(config *EncryptionConfig, ignored []string) {
 	live := e.tallyObjects(func(live, _ int64) int64 { return live })
 	retained := e.tallyObjects(func(_, retained int64) int64 { return retained })
 	v := &Verdict{
-		Result: ResultPassed, EncryptionConfigSHA256: config.sha256, CoveredResources: live.covered.resources(),
-		Checks: []Check{e.checkLive(live), checkRetained(retained), e.checkResidual(), e.checkFragments(), e.checkCompleteness()},
+		EncryptionConfigSHA256: config.sha256, CoveredResources: live.covered.resources(),
+		Checks: []report.Check{e.checkLive(live), checkRetained(retained), e.checkResidual(), e.checkFragments(), e.checkCompleteness()},
 	}
 	for i, check := range v.Checks {
-		if slices.Contains(ignored, check.Name) {
-			v.Checks[i].Ignored = true
-		} else if check.Result != ResultPassed && v.Result != ResultFailed {
-			v.Result = check.Result
+		if slices.Contains(ignored, check.ID) {
+			v.Checks[i].Result = report.Skip
 		}
 	}
+	v.Result = report.WorstResult(v.Checks)
 	for _, rule := range config.rules {
 		if rule.covered && !slices.ContainsFunc(v.CoveredResources, func(r string) bool { return config.findRule(r) == rule }) {
 			v.UnmatchedResources = append(v.UnmatchedResources, rule.name)
@@ -156,7 +140,7 @@ func (e *Evidence) tallyObjects(selectCount func(live, retained int64) int64) ta
 
 // findProblem returns a failed or unknown check if a covered value does not use the configured
 // provider.
-func (t tally) findProblem(name, remedy string) (Check, bool) {
+func (t tally) findProblem(id, remedy string) (report.Check, bool) {
 	var findings []string
 	if len(t.plaintext) > 0 {
 		findings = append(findings, fmt.Sprintf("Plaintext: %s.", t.plaintext))
@@ -166,18 +150,18 @@ func (t tally) findProblem(name, remedy string) (Check, bool) {
 	}
 	switch {
 	case len(findings) > 0:
-		return newCheck(name, ResultFailed, "%s %s", strings.Join(findings, " "), remedy), true
+		return newCheck(id, report.Fail, "%s %s", strings.Join(findings, " "), remedy), true
 	case len(t.unrecognized) > 0:
-		return newCheck(name, ResultUnknown, "Unrecognized format: %s.", t.unrecognized), true
+		return newCheck(id, report.Unknown, "Unrecognized format: %s.", t.unrecognized), true
 	default:
-		return Check{}, false
+		return report.Check{}, false
 	}
 }
 
-func (e *Evidence) checkLive(t tally) Check {
+func (e *Evidence) checkLive(t tally) report.Check {
 	for _, rule := range e.config.rules {
 		if rule.covered && rule.writer == "" {
-			return newCheck(CheckLive, ResultFailed, "The first provider for %s is not a KMS v2 provider. List bao-kms-provider first, "+
+			return newCheck(CheckLive, report.Fail, "The first provider for %s is not a KMS v2 provider. List bao-kms-provider first, "+
 				"then rewrite the objects.", rule.name)
 		}
 	}
@@ -186,18 +170,18 @@ func (e *Evidence) checkLive(t tally) Check {
 	case found:
 		return problem
 	case len(e.Scope.ObservedPrefixes) > 1:
-		return newCheck(CheckLive, ResultUnknown, "Objects are stored under several prefixes (%s). Select one API server with --etcd-prefix.",
+		return newCheck(CheckLive, report.Unknown, "Objects are stored under several prefixes (%s). Select one API server with --etcd-prefix.",
 			strings.Join(e.Scope.ObservedPrefixes, ", "))
 	case len(t.unexpected) > 0:
-		return newCheck(CheckLive, ResultUnknown, "Encrypted, but not covered by the configuration: %s. Check that --encryption-config "+
+		return newCheck(CheckLive, report.Unknown, "Encrypted, but not covered by the configuration: %s. Check that --encryption-config "+
 			"and --etcd-prefix match the API server.", t.unexpected)
 	case len(unqualified) > 0:
-		return newCheck(CheckLive, ResultUnknown, "Not encrypted, because the configuration omits the API group: %s. List each "+
+		return newCheck(CheckLive, report.Unknown, "Not encrypted, because the configuration omits the API group: %s. List each "+
 			"resource as RESOURCE.GROUP, such as deployments.apps.", unqualified)
 	case len(t.covered) == 0:
-		return newCheck(CheckLive, ResultUnknown, "No stored object is covered by the configuration. Create one, or check --etcd-prefix.")
+		return newCheck(CheckLive, report.Unknown, "No stored object is covered by the configuration. Create one, or check --etcd-prefix.")
 	default:
-		return newCheck(CheckLive, ResultPassed, "All covered objects are encrypted by the configured provider: %s.", t.covered)
+		return newCheck(CheckLive, report.Pass, "All covered objects are encrypted by the configured provider: %s.", t.covered)
 	}
 }
 
@@ -213,15 +197,15 @@ func (e *Evidence) findUnqualifiedResources() resourceCounts {
 	return counts
 }
 
-func checkRetained(t tally) Check {
+func checkRetained(t tally) report.Check {
 	if problem, found := t.findProblem(CheckRetained, "These older revisions remain until the database is compacted."); found {
 		return problem
 	}
-	return newCheck(CheckRetained, ResultPassed, "Of %d older revision(s) of covered objects, none is in plaintext or uses another provider.",
+	return newCheck(CheckRetained, report.Pass, "Of %d older revision(s) of covered objects, none is in plaintext or uses another provider.",
 		t.covered.total())
 }
 
-func (e *Evidence) checkResidual() Check {
+func (e *Evidence) checkResidual() report.Check {
 	t := newTally()
 	for _, r := range e.exposedResidue() {
 		t.addCovered(r.Resource, r.Encryption, r.Count)
@@ -234,19 +218,19 @@ func (e *Evidence) checkResidual() Check {
 		locations = append(locations, location.Name)
 	}
 	if len(locations) == 0 {
-		return newCheck(CheckResidual, ResultUnknown, "The source was not inspected for discarded values.")
+		return newCheck(CheckResidual, report.Unknown, "The source was not inspected for discarded values.")
 	}
 	if e.Source.Kind == SourceEtcdDataDir && !slices.Contains(locations, LocationWAL) {
-		return newCheck(CheckResidual, ResultUnknown, "The data directory has no write-ahead log. If etcd uses --wal-dir, link that "+
+		return newCheck(CheckResidual, report.Unknown, "The data directory has no write-ahead log. If etcd uses --wal-dir, link that "+
 			"directory into a copy of the data directory and scan the copy.")
 	}
-	return newCheck(CheckResidual, ResultPassed, "No covered value identified in %s is in plaintext or uses another provider.",
+	return newCheck(CheckResidual, report.Pass, "No covered value identified in %s is in plaintext or uses another provider.",
 		strings.Join(locations, ", "))
 }
 
 const residueRemedy = "To remove discarded values, follow the cleanup procedure in docs/verify-encryption.md."
 
-func (e *Evidence) checkFragments() Check {
+func (e *Evidence) checkFragments() report.Check {
 	var parts []string
 	for _, location := range e.Residue.Locations {
 		if location.UnattributedBytes > 0 {
@@ -254,17 +238,17 @@ func (e *Evidence) checkFragments() Check {
 		}
 	}
 	if len(parts) > 0 {
-		return newCheck(CheckFragments, ResultUnknown, "%s cannot be attributed to a resource and may contain plaintext. Normal writes "+
+		return newCheck(CheckFragments, report.Unknown, "%s cannot be attributed to a resource and may contain plaintext. Normal writes "+
 			"leave such fragments; scan a backup taken directly after a defragmentation or vacuum.", strings.Join(parts, " and "))
 	}
-	return newCheck(CheckFragments, ResultPassed, "The inspected locations contain no unattributed data.")
+	return newCheck(CheckFragments, report.Pass, "The inspected locations contain no unattributed data.")
 }
 
-func (e *Evidence) checkCompleteness() Check {
+func (e *Evidence) checkCompleteness() report.Check {
 	if e.Source.Incomplete != "" {
-		return newCheck(CheckCompleteness, ResultUnknown, "The source may be incomplete: %s.", e.Source.Incomplete)
+		return newCheck(CheckCompleteness, report.Unknown, "The source may be incomplete: %s.", e.Source.Incomplete)
 	}
-	return newCheck(CheckCompleteness, ResultPassed, "The source was read completely at revision %d.", e.Source.Revision)
+	return newCheck(CheckCompleteness, report.Pass, "The source was read completely at revision %d.", e.Source.Revision)
 }
 
 // isCovered reports whether a resource should be encrypted. Without a configuration, it assumes so

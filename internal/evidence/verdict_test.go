@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/testutil/goldentest"
 )
 
@@ -29,8 +30,8 @@ func summarizeVerdict(e Evidence, rules string, ignored ...string) string {
 	e.Verify(must(ParseEncryptionConfig(configFile(rules))), ignored)
 	summary := string(e.Verdict.Result)
 	for _, check := range e.Verdict.Checks {
-		if check.Result != ResultPassed {
-			summary += " " + check.Name
+		if check.Result != report.Pass {
+			summary += " " + check.ID
 		}
 	}
 	return summary
@@ -44,36 +45,36 @@ func TestVerdict(t *testing.T) {
 		value      []byte
 		want       string
 	}{
-		"uncovered plaintext":       {secretsRule, "/registry/pods/a/b", plain, "Passed"},
-		"plaintext":                 {secretsRule, "/registry/secrets/a/b", plain, "Failed live"},
-		"plaintext revision":        {secretsRule, "/registry/secrets/a/current", plain, "Failed retained"},
-		"aescbc":                    {secretsRule, "/registry/secrets/a/b", []byte("k8s:enc:aescbc:v1:k:x"), "Failed live"},
-		"former provider name":      {secretsRule, "/registry/secrets/a/b", encryptedValue("kms-b", 1, 9), "Failed live"},
-		"third party, same name":    {secretsRule, "/registry/secrets/a/b", []byte("k8s:enc:kms:v2:kms-a:\x12\x01x"), "Failed live"},
-		"unrecognized format":       {secretsRule, "/registry/secrets/a/b", []byte("x"), "Unknown live"},
-		"second API server":         {secretsRule, "/clusters/b/secrets/a/b", plain, "Unknown live"},
-		"encrypted but uncovered":   {secretsRule, "/registry/configmaps/a/b", encrypted, "Unknown live"},
-		"identity first":            {configRule("secrets", identityEntry, kmsEntry), "/registry/pods/a/b", plain, "Failed live"},
-		"repeated resource":         {configRule("secrets", identityEntry) + secretsRule, "/registry/pods/a/b", plain, "Failed live"},
-		"nodes":                     {cover("nodes"), "/registry/minions/a", plain, "Failed live"},
-		"services":                  {cover("services"), "/registry/services/specs/a/b", plain, "Failed live"},
-		"ingresses":                 {cover("ingresses.networking.k8s.io"), "/registry/ingress/a/b", plain, "Failed live"},
-		"events":                    {cover("events"), "/registry/events/a/b", plain, "Failed live"},
-		"group wildcard":            {cover("'*.apps'"), "/registry/deployments/a/b", plain, "Failed live"},
-		"wildcard of other group":   {cover("'*.'"), "/registry/deployments/a/b", plain, "Passed"},
-		"aggregated, wildcard":      {cover("'*.route.openshift.io'"), "/registry/routes/a/b", plain, "Failed live"},
-		"future built-in resource":  {cover("'*.apps'"), "/registry/futuresets/a/b", plain, "Failed live"},
-		"custom resource":           {cover("things.example.org"), "/registry/example.org/things/b", []byte("{}"), "Failed live"},
-		"custom resource, wildcard": {cover("'*.*'"), "/registry/example.org/things/b", []byte("{}"), "Failed live"},
-		"aggregated resource":       {cover("routes.route.openshift.io"), "/registry/routes/a/b", plain, "Failed live"},
-		"OAuth token":               {cover("oauthaccesstokens.oauth.openshift.io"), "/registry/oauth/accesstokens/a", plain, "Failed live"},
-		"uncovered OAuth client":    {cover("oauthaccesstokens.oauth.openshift.io"), "/registry/oauth/clients/a", plain, "Passed"},
-		"missing API group":         {cover("deployments"), "/registry/deployments/a/b", plain, "Unknown live"},
-		"missing custom group":      {cover("things"), "/registry/example.org/things/b", []byte("{}"), "Unknown live"},
-		"same name as core":         {cover("services"), "/registry/example.org/services/b", []byte("{}"), "Passed"},
-		"nested prefix":             {secretsRule, "/registry/tenant/secrets/a/b", markedSecret(9), "Failed live"},
-		"internal record":           {cover("'*.*'"), "/registry/masterleases/192.0.2.1", plain, "Passed"},
-		"exemption":                 {configRule("events", identityEntry) + cover("'*.*'"), "/registry/events/a/b", plain, "Passed"},
+		"uncovered plaintext":       {secretsRule, "/registry/pods/a/b", plain, "pass"},
+		"plaintext":                 {secretsRule, "/registry/secrets/a/b", plain, "fail live"},
+		"plaintext revision":        {secretsRule, "/registry/secrets/a/current", plain, "fail retained"},
+		"aescbc":                    {secretsRule, "/registry/secrets/a/b", []byte("k8s:enc:aescbc:v1:k:x"), "fail live"},
+		"former provider name":      {secretsRule, "/registry/secrets/a/b", encryptedValue("kms-b", 1, 9), "fail live"},
+		"third party, same name":    {secretsRule, "/registry/secrets/a/b", []byte("k8s:enc:kms:v2:kms-a:\x12\x01x"), "fail live"},
+		"unrecognized format":       {secretsRule, "/registry/secrets/a/b", []byte("x"), "unknown live"},
+		"second API server":         {secretsRule, "/clusters/b/secrets/a/b", plain, "unknown live"},
+		"encrypted but uncovered":   {secretsRule, "/registry/configmaps/a/b", encrypted, "unknown live"},
+		"identity first":            {configRule("secrets", identityEntry, kmsEntry), "/registry/pods/a/b", plain, "fail live"},
+		"repeated resource":         {configRule("secrets", identityEntry) + secretsRule, "/registry/pods/a/b", plain, "fail live"},
+		"nodes":                     {cover("nodes"), "/registry/minions/a", plain, "fail live"},
+		"services":                  {cover("services"), "/registry/services/specs/a/b", plain, "fail live"},
+		"ingresses":                 {cover("ingresses.networking.k8s.io"), "/registry/ingress/a/b", plain, "fail live"},
+		"events":                    {cover("events"), "/registry/events/a/b", plain, "fail live"},
+		"group wildcard":            {cover("'*.apps'"), "/registry/deployments/a/b", plain, "fail live"},
+		"wildcard of other group":   {cover("'*.'"), "/registry/deployments/a/b", plain, "pass"},
+		"aggregated, wildcard":      {cover("'*.route.openshift.io'"), "/registry/routes/a/b", plain, "fail live"},
+		"future built-in resource":  {cover("'*.apps'"), "/registry/futuresets/a/b", plain, "fail live"},
+		"custom resource":           {cover("things.example.org"), "/registry/example.org/things/b", []byte("{}"), "fail live"},
+		"custom resource, wildcard": {cover("'*.*'"), "/registry/example.org/things/b", []byte("{}"), "fail live"},
+		"aggregated resource":       {cover("routes.route.openshift.io"), "/registry/routes/a/b", plain, "fail live"},
+		"OAuth token":               {cover("oauthaccesstokens.oauth.openshift.io"), "/registry/oauth/accesstokens/a", plain, "fail live"},
+		"uncovered OAuth client":    {cover("oauthaccesstokens.oauth.openshift.io"), "/registry/oauth/clients/a", plain, "pass"},
+		"missing API group":         {cover("deployments"), "/registry/deployments/a/b", plain, "unknown live"},
+		"missing custom group":      {cover("things"), "/registry/example.org/things/b", []byte("{}"), "unknown live"},
+		"same name as core":         {cover("services"), "/registry/example.org/services/b", []byte("{}"), "pass"},
+		"nested prefix":             {secretsRule, "/registry/tenant/secrets/a/b", markedSecret(9), "fail live"},
+		"internal record":           {cover("'*.*'"), "/registry/masterleases/192.0.2.1", plain, "pass"},
+		"exemption":                 {configRule("events", identityEntry) + cover("'*.*'"), "/registry/events/a/b", plain, "pass"},
 	} {
 		file := tempFile(t, appendHash(buildDB([]change{{c.key, c.value}, {"/registry/secrets/a/current", encrypted}})))
 		if got := summarizeVerdict(must(Scan(t.Context(), file, Options{})), c.rules); got != c.want {
@@ -84,8 +85,8 @@ func TestVerdict(t *testing.T) {
 
 func TestVerdictRequiresCoveredObject(t *testing.T) {
 	file := tempFile(t, appendHash(buildDB([]change{{"/registry/pods/a/b", []byte("k8s\x00x")}})))
-	if got := summarizeVerdict(must(Scan(t.Context(), file, Options{})), secretsRule); got != "Unknown live" {
-		t.Errorf("the verdict is %q, want Unknown", got)
+	if got := summarizeVerdict(must(Scan(t.Context(), file, Options{})), secretsRule); got != "unknown live" {
+		t.Errorf("the verdict is %q, want unknown", got)
 	}
 }
 
@@ -137,7 +138,7 @@ func FuzzEncryptionConfig(f *testing.F) {
 			return
 		}
 		e := Evidence{OtherUsage: []OtherUsage{otherUsage(Identity, resource, 1, 0)}}
-		if e.Verify(config, OptionalChecks); e.Verdict.Result == ResultPassed {
+		if e.Verify(config, OptionalChecks); e.Verdict.Result == report.Pass {
 			t.Errorf("unexpected verdict: %+v", e.Verdict)
 		}
 	})

@@ -11,7 +11,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/bundle"
+	"github.com/baokms/baokms/internal/provider/cli/output"
 )
 
 const (
@@ -21,8 +23,8 @@ const (
 
 // runCommand returns an error that includes the command's output if it fails.
 func runCommand(ctx context.Context, name string, args ...string) error {
-	if output, err := exec.CommandContext(ctx, name, args...).CombinedOutput(); err != nil {
-		return fmt.Errorf("%s: %w\n%s", name, err, bytes.TrimSpace(output))
+	if combined, err := exec.CommandContext(ctx, name, args...).CombinedOutput(); err != nil {
+		return fmt.Errorf("%s: %w\n%s", name, err, bytes.TrimSpace(combined))
 	}
 	return nil
 }
@@ -46,19 +48,17 @@ func (i *installer) runChecks(ctx context.Context, ignored []string, args ...str
 	cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "BAO_KMS_") })
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
-	output, err := cmd.Output()
+	stdout, err := cmd.Output()
 	if err == nil {
 		return nil
 	}
-	var report struct {
-		Checks []struct{ ID, Result, Message, NextStep string }
-	}
-	if json.Unmarshal(output, &report) != nil || len(report.Checks) == 0 {
+	var r output.Report
+	if json.Unmarshal(stdout, &r) != nil || len(r.Checks) == 0 {
 		return fmt.Errorf("running %s as %s: %w\n%s", i.providerPath, providerUser, err, bytes.TrimSpace(stderr.Bytes()))
 	}
 	var failures []string
-	for _, check := range report.Checks {
-		if check.Result == "fail" && !slices.Contains(ignored, check.ID) {
+	for _, check := range r.Checks {
+		if check.Result == report.Fail && !slices.Contains(ignored, check.ID) {
 			failures = append(failures, fmt.Sprintf("  %s: %s\n    %s", check.ID, check.Message, check.NextStep))
 		}
 	}
@@ -71,7 +71,7 @@ func (i *installer) runChecks(ctx context.Context, ignored []string, args ...str
 // runDoctor checks that a provider could start with the installed files. It ignores the running
 // provider, which those files may be meant to repair.
 func (i *installer) runDoctor(ctx context.Context) error {
-	ignored := []string{"socket.kms", "status.consistency", "apiserver.usage"}
+	ignored := []string{report.CheckSocketKMS, report.CheckStatusConsistency, report.CheckAPIServerUsage}
 	return i.runChecks(ctx, ignored, "doctor", "--config", i.spec.File(bundle.ConfigFile).Target)
 }
 

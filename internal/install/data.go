@@ -10,6 +10,7 @@ import (
 
 	"k8s.io/client-go/rest"
 
+	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/evidence"
 	"github.com/baokms/baokms/internal/rewrite"
 )
@@ -124,7 +125,7 @@ func (i *installer) cleanAndVerifyMember(ctx context.Context, endpoint string) e
 		return refuse("etcd contains objects that this API server cannot read; run install on every other control-plane node, "+
 			"because one may have lost its encryption flags\n%s", scan.Text())
 	}
-	if exists(cleanupMarkerPath) || scan.Verdict.Result == evidence.ResultFailed {
+	if exists(cleanupMarkerPath) || scan.Verdict.Result == report.Fail {
 		if !i.DryRun && !i.Confirm("Compact and defragment etcd at "+endpoint+"? The member pauses its requests, usually for seconds.") {
 			return errCleanupDeclined
 		}
@@ -145,12 +146,12 @@ func (i *installer) cleanAndVerifyMember(ctx context.Context, endpoint string) e
 
 func (i *installer) recordVerdict(endpoint string, scan evidence.Evidence) error {
 	verdict := scan.Verdict
-	hasNothingToVerify := verdict.Result == evidence.ResultUnknown && len(verdict.CoveredResources) == 0
-	if verdict.Result != evidence.ResultPassed && !hasNothingToVerify {
+	hasNothingToVerify := verdict.Result == report.Unknown && len(verdict.CoveredResources) == 0
+	if verdict.Result != report.Pass && !hasNothingToVerify {
 		return refuse("etcd at %s did not pass verification; see docs/verify-encryption.md\n%s", endpoint, scan.Text())
 	}
 	for _, check := range verdict.Checks {
-		if check.Name == evidence.CheckLive {
+		if check.ID == evidence.CheckLive {
 			i.Log(check.Message)
 		}
 	}

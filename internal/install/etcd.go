@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc"
 	"k8s.io/client-go/rest"
 
+	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/evidence"
 )
 
@@ -119,5 +120,5 @@ func (c *etcdClient) cleanMember(ctx context.Context, endpoint string, scan evid
 }
 
 func hasFailed(scan evidence.Evidence, check string) bool {
-	return slices.ContainsFunc(scan.Verdict.Checks, func(c evidence.Check) bool { return c.Name == check && c.Result == evidence.ResultFailed })
+	return slices.ContainsFunc(scan.Verdict.Checks, func(c report.Check) bool { return c.ID == check && c.Result == report.Fail })
 }

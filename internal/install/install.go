@@ -12,8 +12,8 @@ import (
 
 	"k8s.io/client-go/tools/clientcmd"
 
+	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/bundle"
-	"github.com/baokms/baokms/internal/evidence"
 	"github.com/baokms/baokms/internal/rewrite"
 )
 
@@ -58,9 +58,9 @@ type Result struct {
 	FirstBoot bool `json:"firstBoot,omitempty"`
 	// WaitingFor lists the nodes whose stage or unfinished run prevented this run from proceeding.
 	WaitingFor []string `json:"waitingFor"`
-	// Verdict is the result of the final etcd scan, ignoring fragments. It is Unknown if the cluster
+	// Verdict is the result of the final etcd scan, ignoring fragments. It is unknown if the cluster
 	// has no objects to encrypt, and empty if there was no such scan.
-	Verdict evidence.Result `json:"verdict,omitempty"`
+	Verdict report.Result `json:"verdict,omitempty"`
 	// Next tells the operator how to continue.
 	Next string `json:"next,omitempty"`
 }

@@ -73,10 +73,11 @@ func (p *Page) Paragraph(prefix string, indent int, text string) {
 	p.b.WriteString(p.wrapParagraph(prefix, indent, text))
 }
 
-// Labeled writes a paragraph prefixed with a colored status label of at most four letters.
+// Labeled writes a paragraph prefixed with a colored status label. The paragraphs of labels with at
+// most five letters are aligned.
 func (p *Page) Labeled(c Color, label, text string) {
 	const column = 6
-	p.writeColored(c, p.wrapParagraph(fmt.Sprintf("%-*s", column, label), column, text), len(label))
+	p.writeColored(c, p.wrapParagraph(fmt.Sprintf("%-*s ", column-1, label), column, text), len(label))
 }
 
 // writeColored writes text and colors its first n bytes.

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/baokms/baokms/internal/provider/cli/output"
+	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/testutil/poll"
 	"github.com/baokms/baokms/test/framework"
 	"github.com/baokms/baokms/test/framework/kmstest"
@@ -35,7 +35,7 @@ func TestUnencryptedWritesAreDetected(t *testing.T) {
 
 	f.writeConfig(kms)
 	f.createSecret("without-flag", true)
-	f.assertDoctor(4, output.Fail, "provider_unused")
+	f.assertDoctor(4, report.Fail, "provider_unused")
 	manager := f.startManager()
 	f.waitForReasons("ProviderUnused", "ProviderUnused", "ProviderUnused")
 	must(t, manager.Stop()) // it could lose its lease during the restart
@@ -45,17 +45,17 @@ func TestUnencryptedWritesAreDetected(t *testing.T) {
 	must(t, f.APIServer.Restart(t.Context()))
 	must(t, manager.Start(t.Context()))
 	f.createSecret("identity-first", true)
-	f.assertDoctor(4, output.Fail, "plaintext_writes")
+	f.assertDoctor(4, report.Fail, "plaintext_writes")
 	f.waitForReasons("PlaintextWrites", "PlaintextWrites", "PlaintextWrites")
 	must(t, f.Provider.Ready(t.Context()))
 
 	f.writeConfig(kms + ", identity: {}")
 	f.waitForReasons("NoEncryptedWrites", "NoEncryptedWrites", "Settled")
-	f.assertDoctor(0, output.Warn, "no_encrypted_writes")
+	f.assertDoctor(0, report.Warn, "no_encrypted_writes")
 
 	f.createSecret("repaired", false)
 	f.waitForReasons("EncryptedWrites", "ActiveKeyInUse", "Settled")
-	if usage := f.assertDoctor(0, output.Pass, "").Check("apiserver.usage"); usage.Result != output.Pass {
+	if usage := f.assertDoctor(0, report.Pass, "").Check("apiserver.usage"); usage.Result != report.Pass {
 		t.Errorf("apiserver.usage = %+v, want a pass", usage)
 	}
 }
@@ -123,7 +123,7 @@ func (f *detectionFixture) createSecret(name string, wantPlaintext bool) {
 }
 
 // assertDoctor verifies doctor's exit code and the outcome of apiserver.writes.
-func (f *detectionFixture) assertDoctor(code int, result output.Result, reason string) kmstest.CommandResult {
+func (f *detectionFixture) assertDoctor(code int, result report.Result, reason string) kmstest.CommandResult {
 	f.t.Helper()
 	metrics := filepath.Join(f.t.TempDir(), "metrics")
 	must(f.t, os.WriteFile(metrics, []byte(f.runKubectl("", "get", "--raw", "/metrics")), 0o600))

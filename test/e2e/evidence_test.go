@@ -19,6 +19,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/rand"
 
+	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/docs"
 	"github.com/baokms/baokms/internal/evidence"
 	"github.com/baokms/baokms/internal/testutil/doctest"
@@ -118,8 +119,8 @@ func (c *evidenceCluster) assertFirstFailure(command, want string) (e evidence.E
 	c.t.Helper()
 	must(c.t, json.Unmarshal(c.mustRun(4, strings.TrimSpace(command)+" --output json"), &e))
 	for _, check := range e.Verdict.Checks {
-		if check.Result == evidence.ResultFailed {
-			if check.Name != want {
+		if check.Result == report.Fail {
+			if check.ID != want {
 				c.t.Fatalf("want check %s to fail first: %+v", want, e.Verdict)
 			}
 			break

@@ -19,8 +19,8 @@ import (
 	"google.golang.org/grpc"
 	kmsapi "k8s.io/kms/apis/v2"
 
+	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/docs"
-	"github.com/baokms/baokms/internal/provider/cli/output"
 	"github.com/baokms/baokms/internal/testutil/doctest"
 	"github.com/baokms/baokms/test/framework"
 	"github.com/baokms/baokms/test/framework/kmstest"
@@ -89,7 +89,7 @@ func TestInPlaceMigration(t *testing.T) {
 
 	// While the original provider is running, doctor must fail only because of its state files.
 	for _, check := range kmstest.MustRunCommand(t, p, 4, "doctor").Report.Checks {
-		if check.Result == output.Fail && !strings.HasPrefix(check.ID, "registry.") {
+		if check.Result == report.Fail && !strings.HasPrefix(check.ID, "registry.") {
 			t.Errorf("doctor before the migration: %+v", check)
 		}
 	}

@@ -346,19 +346,25 @@ spec:
                         type: array
                         x-kubernetes-list-type: atomic
                       checks:
-                        description: Checks lists the individual results. The set
-                          of checks depends on the provider's release.
+                        description: |-
+                          Checks lists the individual results. The set of checks depends on the provider's release.
+                          None is skipped. Each has a basis, and has a reason, a message and a next step if and only if
+                          it did not pass.
                         items:
-                          description: |-
-                            Check is the result of one preflight check. Reason, Message and NextStep are set if and only if
-                            the check did not pass.
+                          description: Check is the outcome of one check, in a node
+                            report or in the output of a command.
                           properties:
                             basis:
                               description: Basis identifies the observation on which
-                                the result is based.
+                                the result is based. Only node reports set it.
                               type: string
                             id:
-                              description: ID identifies the check, for example transit.key.
+                              description: ID is a stable identifier, for example
+                                transit.key.
+                              type: string
+                            impact:
+                              description: Impact is the risk if the check does not
+                                pass. Only the provider's commands set it.
                               type: string
                             message:
                               description: Message describes the finding.
@@ -367,12 +373,22 @@ spec:
                               description: NextStep describes how to resolve the finding.
                               type: string
                             reason:
-                              description: Reason is a stable, machine-readable code.
+                              description: Reason is a stable, machine-readable code
+                                for a result of warn, unknown or fail.
                               type: string
                             result:
-                              description: Result is pass, warn, unknown or fail.
-                                Unknown must not be treated as a pass.
+                              description: |-
+                                Result is pass, warn, skip, unknown or fail. Skip means that the check was not attempted.
+                                Unknown means that it was attempted and got no answer, and must not be treated as a pass.
                               type: string
+                            skippedBecause:
+                              description: |-
+                                SkippedBecause lists the IDs of the prerequisite checks that did not pass. Only the provider's
+                                commands set it.
+                              items:
+                                type: string
+                              type: array
+                              x-kubernetes-list-type: atomic
                           required:
                           - basis
                           - id

@@ -45,6 +45,6 @@ func TestFirstBootAsRoot(t *testing.T) {
 				t.Errorf("etcd's data directory on %s contains %q", h.name, secret)
 			}
 		}
-		assertContains(t, c.run("ssh "+h.name+" sudo kubectl baokms install"), "Passed")
+		assertContains(t, c.run("ssh "+h.name+" sudo kubectl baokms install"), "Encryption verdict: pass")
 	}
 }

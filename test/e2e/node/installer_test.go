@@ -48,7 +48,7 @@ func TestInstallerResumesAsRoot(t *testing.T) {
 	n.run("grep -q " + kmsPrefix + " backup.db; ! grep " + secretWord + " backup.db /var/lib/etcd/member/snap/db")
 
 	n.run("echo '# a local edit' >> /etc/openbao-kms/config.yaml")
-	n.assertCompleteAndUnchanged("- < "+nodeBundle, 3, "Passed")
+	n.assertCompleteAndUnchanged("- < "+nodeBundle, 3, "pass")
 	n.run("grep 'a local edit' /etc/openbao-kms/config.yaml")
 	n.testProviderUpdates()
 

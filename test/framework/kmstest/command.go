@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"testing"
 
+	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/provider/cli/output"
 	"github.com/baokms/baokms/test/framework"
 )
@@ -21,13 +22,13 @@ type CommandResult struct {
 }
 
 // Check returns the report's check with the given ID, or the zero value if there is none.
-func (r CommandResult) Check(id string) output.Check {
+func (r CommandResult) Check(id string) report.Check {
 	for _, c := range r.Report.Checks {
 		if c.ID == id {
 			return c
 		}
 	}
-	return output.Check{}
+	return report.Check{}
 }
 
 // RunCommand runs a provider subcommand with p's configuration and JSON output. A nonzero exit code

@@ -5,8 +5,8 @@ import (
 
 	kmsapi "k8s.io/kms/apis/v2"
 
+	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/provider/cli/doctor"
-	"github.com/baokms/baokms/internal/provider/cli/output"
 	"github.com/baokms/baokms/test/framework/kmstest"
 )
 
@@ -17,8 +17,8 @@ func TestOwnCommandsDoNotCountAsAPIServer(t *testing.T) {
 	runDoctor(t, node)
 	assertFindings(t, doctor.Probe(t.Context(), node.files.Socket, ""))
 	r := runDoctor(t, node)
-	assertCheck(t, r, "apiserver.usage", output.Skip, "", "no API server")
-	assertCheck(t, r, "apiserver.writes", output.Skip, "", "--api-server-metrics")
+	assertCheck(t, r, "apiserver.usage", report.Skip, "", "no API server")
+	assertCheck(t, r, "apiserver.writes", report.Skip, "", "--api-server-metrics")
 
 	_, err := kmstest.NewClient(t, node.provider).Status(t.Context(), &kmsapi.StatusRequest{})
 	must(t, err)

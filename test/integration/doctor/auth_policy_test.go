@@ -5,8 +5,8 @@ import (
 	"net/http"
 	"testing"
 
+	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/policy"
-	"github.com/baokms/baokms/internal/provider/cli/output"
 	"github.com/baokms/baokms/test/framework"
 )
 
@@ -42,7 +42,7 @@ func (node *testNode) testMissingCapabilities(t *testing.T) {
 			}
 			node.writePolicy(t, text)
 			r := runDoctor(t, node)
-			assertCheck(t, r, "auth.policy", output.Fail, "policy_missing", revoked.operation.String(), "bao-kms-provider policy openbao")
+			assertCheck(t, r, "auth.policy", report.Fail, "policy_missing", revoked.operation.String(), "bao-kms-provider policy openbao")
 			assertFindings(t, r, "auth.policy")
 			for _, id := range revoked.skips {
 				assertBlockedBy(t, r, id, "auth.policy")
@@ -56,7 +56,7 @@ func (node *testNode) testMissingCapabilities(t *testing.T) {
 		}
 		node.writePolicy(t, text)
 		r := runDoctor(t, node)
-		assertCheck(t, r, "auth.policy", output.Fail, "policy_missing",
+		assertCheck(t, r, "auth.policy", report.Fail, "policy_missing",
 			policy.ReadCapabilities.String(), "(HTTP 403)", "bao-kms-provider policy openbao")
 		assertFindings(t, r, "auth.policy")
 		assertPassed(t, r, "transit.key", "transit.upsert", "transit.roundtrip")
@@ -69,7 +69,7 @@ func (node *testNode) testMissingCapabilities(t *testing.T) {
 	t.Run("default policy attached", func(t *testing.T) {
 		must(t, node.bao.UpdateRole(t.Context(), map[string]any{"token_no_default_policy": false}))
 		r := runDoctor(t, node)
-		assertCheck(t, r, "auth.policy", output.Warn, "policy_default", "token_no_default_policy=true")
+		assertCheck(t, r, "auth.policy", report.Warn, "policy_default", "token_no_default_policy=true")
 		assertFindings(t, r, "auth.policy")
 	})
 }
@@ -96,7 +96,7 @@ func (node *testNode) testExcessCapabilities(t *testing.T) {
 		t.Run(c.action, func(t *testing.T) {
 			node.writePolicy(t, policy.Render(mount, key)+policyRule(c.path, c.capability))
 			r := runDoctor(t, node)
-			assertCheck(t, r, "auth.policy", output.Warn, "policy_surplus", c.action, "bao-kms-provider policy openbao")
+			assertCheck(t, r, "auth.policy", report.Warn, "policy_surplus", c.action, "bao-kms-provider policy openbao")
 			assertFindings(t, r, "auth.policy")
 			assertPassed(t, r, "transit.key", "transit.upsert", "transit.roundtrip")
 		})
@@ -115,7 +115,7 @@ func (node *testNode) testExcessCapabilities(t *testing.T) {
 				must(t, node.bao.UpdateRole(t.Context(), map[string]any{"token_policies": []string{framework.PolicyName}}))
 			}()
 			r := runDoctor(t, node)
-			assertCheck(t, r, "auth.policy", output.Warn, "policy_surplus", c.action)
+			assertCheck(t, r, "auth.policy", report.Warn, "policy_surplus", c.action)
 			assertFindings(t, r, "auth.policy")
 		})
 	}
@@ -141,7 +141,7 @@ func TestPolicyWarnsAboutRootToken(t *testing.T) {
 		}
 	})
 	r := runDoctor(t, node)
-	assertCheck(t, r, "auth.policy", output.Warn, "policy_surplus", "root token", "root policy")
+	assertCheck(t, r, "auth.policy", report.Warn, "policy_surplus", "root token", "root policy")
 	assertFindings(t, r, "auth.policy")
 	assertPassed(t, r, "transit.roundtrip")
 }

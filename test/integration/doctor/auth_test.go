@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/baokms/baokms/internal/provider/cli/output"
+	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/provider/fault"
 	"github.com/baokms/baokms/test/framework"
 	"github.com/baokms/baokms/test/framework/testenv"
@@ -55,11 +55,11 @@ func TestJWTValidation(t *testing.T) {
 			assertFindings(t, r, "auth.material")
 			assertPassed(t, r, "openbao.reachable", "clock.skew")
 			if c.usable {
-				assertCheck(t, r, "auth.material", output.Warn, "service_account_token", c.substrings...)
+				assertCheck(t, r, "auth.material", report.Warn, "service_account_token", c.substrings...)
 				assertPassed(t, r, "auth.login", "auth.policy", "transit.key")
 				return
 			}
-			assertCheck(t, r, "auth.material", output.Fail, "credential_unusable", c.substrings...)
+			assertCheck(t, r, "auth.material", report.Fail, "credential_unusable", c.substrings...)
 			seen.assertDistinct(t, r, "auth.material")
 			assertBlockedBy(t, r, "auth.login", "auth.material")
 			if sent := logins.Load(); sent != 0 {
@@ -130,7 +130,7 @@ func TestLoginRejected(t *testing.T) {
 			if c.name == "rate limited" {
 				reason = "openbao_rate_limited"
 			}
-			assertCheck(t, r, "auth.login", output.Fail, reason, c.substrings...)
+			assertCheck(t, r, "auth.login", report.Fail, reason, c.substrings...)
 			assertFindings(t, r, "auth.login")
 			assertPassed(t, r, "auth.material")
 			assertBlockedBy(t, r, "transit.key", "auth.login")
@@ -194,14 +194,14 @@ func TestCertificateAuth(t *testing.T) {
 			r := runDoctor(t, newNode(t, bao, nodeOptions{fields: fields, direct: true}))
 			if c.id == "" {
 				assertFindings(t, r)
-				assertCheck(t, r, "auth.material", output.Pass, "", "certificate", "until")
+				assertCheck(t, r, "auth.material", report.Pass, "", "certificate", "until")
 				assertPassed(t, r, "auth.login", "auth.policy", "transit.roundtrip")
 				return
 			}
 			if c.reason == "" {
 				c.reason = "credential_unusable"
 			}
-			assertCheck(t, r, c.id, output.Fail, c.reason, c.substrings...)
+			assertCheck(t, r, c.id, report.Fail, c.reason, c.substrings...)
 			assertFindings(t, r, c.id)
 		})
 	}
@@ -259,7 +259,7 @@ func TestAppRoleAuth(t *testing.T) {
 				c.reason = "credential_unusable"
 				seen.assertDistinct(t, r, c.id)
 			}
-			assertCheck(t, r, c.id, output.Fail, c.reason, c.substrings...)
+			assertCheck(t, r, c.id, report.Fail, c.reason, c.substrings...)
 			assertFindings(t, r, c.id)
 		})
 	}
@@ -299,7 +299,7 @@ func TestOAuth2TokenEndpoint(t *testing.T) {
 				assertPassed(t, r, "auth.material", "auth.login", "transit.roundtrip")
 				return
 			}
-			assertCheck(t, r, c.id, output.Fail,
+			assertCheck(t, r, c.id, report.Fail,
 				map[string]string{"auth.login": "auth_failed", "auth.material": "credential_unusable"}[c.id], c.substrings...)
 			assertFindings(t, r, c.id)
 		})

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/provider/cli/output"
 	"github.com/baokms/baokms/internal/provider/observe/canarytest"
 	"github.com/baokms/baokms/test/framework"
@@ -69,37 +70,37 @@ func collectCanaries(t *testing.T, node *testNode) map[string]string {
 
 var reasonPattern = regexp.MustCompile(`^[a-z][a-z0-9]*(_[a-z0-9]+)*$`)
 
-// assertWellFormed verifies that each check follows the rules documented on output.Check.
+// assertWellFormed verifies that each check follows the rules documented on report.Check.
 func assertWellFormed(t *testing.T, r *output.Report) {
 	t.Helper()
 	seen := map[string]bool{}
 	for _, c := range r.Checks {
-		isFinding := c.Result == output.Warn || c.Result == output.Fail
+		isFinding := c.Result == report.Warn || c.Result == report.Fail
 		switch {
 		case seen[c.ID]:
 			t.Errorf("%s is reported twice", c.ID)
-		case !slices.Contains([]output.Result{output.Pass, output.Warn, output.Skip, output.Fail}, c.Result):
+		case !slices.Contains([]report.Result{report.Pass, report.Warn, report.Skip, report.Fail}, c.Result):
 			t.Errorf("%s has invalid result %q", c.ID, c.Result)
-		case c.Impact != output.Safety && c.Impact != output.Availability:
+		case c.Impact != report.ImpactSafety && c.Impact != report.ImpactAvailability:
 			t.Errorf("%s has invalid impact %q", c.ID, c.Impact)
 		case isFinding && (!reasonPattern.MatchString(c.Reason) || c.Message == "" || c.NextStep == ""):
 			t.Errorf("%s lacks a valid reason, message or next step: %+v", c.ID, c)
 		case !isFinding && (c.Reason != "" || c.NextStep != ""):
 			t.Errorf("%s has result %s, so it must not have a reason or next step: %+v", c.ID, c.Result, c)
-		case c.Result == output.Skip && c.Message == "" && len(c.SkippedBecause) == 0:
+		case c.Result == report.Skip && c.Message == "" && len(c.SkippedBecause) == 0:
 			t.Errorf("%s is skipped without an explanation", c.ID)
 		case strings.ContainsAny(c.Message+c.NextStep, "\n\t") || strings.HasSuffix(c.Message, ".") || strings.HasSuffix(c.NextStep, "."):
 			t.Errorf("%s: message and next step must be one line without a period: %+v", c.ID, c)
 		}
 		seen[c.ID] = true
 	}
-	if want := output.WorstResult(r.Checks); r.Result != want {
+	if want := report.WorstResult(r.Checks); r.Result != want {
 		t.Errorf("report result = %s, want the worst check result, %s", r.Result, want)
 	}
 }
 
 // findCheck returns the check with the given ID, or fails the test.
-func findCheck(t *testing.T, r *output.Report, id string) output.Check {
+func findCheck(t *testing.T, r *output.Report, id string) report.Check {
 	t.Helper()
 	for _, c := range r.Checks {
 		if c.ID == id {
@@ -107,12 +108,12 @@ func findCheck(t *testing.T, r *output.Report, id string) output.Check {
 		}
 	}
 	t.Fatalf("the report has no check %s", id)
-	return output.Check{}
+	return report.Check{}
 }
 
 // assertCheck verifies a check's result and reason, and that its message or next step contains each
 // substring.
-func assertCheck(t *testing.T, r *output.Report, id string, result output.Result, reason string, substrings ...string) {
+func assertCheck(t *testing.T, r *output.Report, id string, result report.Result, reason string, substrings ...string) {
 	t.Helper()
 	c := findCheck(t, r, id)
 	if c.Result != result || c.Reason != reason {
@@ -134,7 +135,7 @@ func assertFindings(t *testing.T, r *output.Report, ids ...string) {
 		findCheck(t, r, id)
 	}
 	for _, c := range r.Checks {
-		isFinding := c.Result == output.Fail || c.Result == output.Warn
+		isFinding := c.Result == report.Fail || c.Result == report.Warn
 		if want := slices.Contains(ids, c.ID); isFinding != want {
 			t.Errorf("%s has unexpected result %s: %s", c.ID, c.Result, formatCheck(c))
 		}
@@ -145,7 +146,7 @@ func assertFindings(t *testing.T, r *output.Report, ids ...string) {
 // provider, where socket.kms must also fail.
 func assertFindingsWhileStopped(t *testing.T, r *output.Report, ids ...string) {
 	t.Helper()
-	assertCheck(t, r, "socket.kms", output.Fail, "provider_not_running", "server.socketPath",
+	assertCheck(t, r, "socket.kms", report.Fail, "provider_not_running", "server.socketPath",
 		"systemctl start bao-kms-provider", "journalctl -u bao-kms-provider")
 	assertBlockedBy(t, r, "status.consistency", "socket.kms")
 	assertFindings(t, r, append([]string{"socket.kms"}, ids...)...)
@@ -155,7 +156,7 @@ func assertFindingsWhileStopped(t *testing.T, r *output.Report, ids ...string) {
 func assertPassed(t *testing.T, r *output.Report, ids ...string) {
 	t.Helper()
 	for _, id := range ids {
-		assertCheck(t, r, id, output.Pass, "")
+		assertCheck(t, r, id, report.Pass, "")
 	}
 }
 
@@ -172,6 +173,6 @@ func (s messageSet) assertDistinct(t *testing.T, r *output.Report, id string) {
 	s[message] = t.Name()
 }
 
-func formatCheck(c output.Check) string {
+func formatCheck(c report.Check) string {
 	return fmt.Sprintf("%s; %s %v", c.Message, c.NextStep, c.SkippedBecause)
 }

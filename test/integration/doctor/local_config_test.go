@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/baokms/baokms/internal/provider/cli/output"
+	"github.com/baokms/baokms/api/report"
 )
 
 // replaceText returns a function that replaces text in a file. It fails the test if the text is
@@ -64,7 +64,7 @@ func TestConfigurationFile(t *testing.T) {
 			var failing []string
 			if c.reason != "" {
 				failing = append(failing, "config.valid")
-				assertCheck(t, r, "config.valid", output.Fail, c.reason, c.invalid...)
+				assertCheck(t, r, "config.valid", report.Fail, c.reason, c.invalid...)
 				assertBlockedBy(t, r, "auth.login", "config.valid")
 				if r.Provider != nil {
 					t.Errorf("Provider = %+v, want nil for an invalid configuration", r.Provider)
@@ -77,7 +77,7 @@ func TestConfigurationFile(t *testing.T) {
 				assertBlockedBy(t, r, c.skipped, "config.valid")
 			case c.unsafe != nil:
 				failing = append(failing, "config.permissions")
-				assertCheck(t, r, "config.permissions", output.Fail, "config_unsafe", c.unsafe...)
+				assertCheck(t, r, "config.permissions", report.Fail, "config_unsafe", c.unsafe...)
 			default:
 				assertPassed(t, r, "config.permissions")
 			}
@@ -90,7 +90,7 @@ func TestReportOmitsInvalidConfigValue(t *testing.T) {
 	t.Parallel()
 	node := newNode(t, sharedOpenBao(t), nodeOptions{fields: map[string]any{"auth.method": "hvs-a-token-in-a-wrong-field"}})
 	c := findCheck(t, runDoctor(t, node), "config.valid")
-	if c.Result != output.Fail || strings.Contains(formatCheck(c), "hvs-a-token") {
+	if c.Result != report.Fail || strings.Contains(formatCheck(c), "hvs-a-token") {
 		t.Errorf("config.valid is %s, want a failure that omits the value: %s", c.Result, formatCheck(c))
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/baokms/baokms/internal/provider/cli/output"
+	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/provider/problem"
 	"github.com/baokms/baokms/internal/provider/status"
 	"github.com/baokms/baokms/internal/provider/store"
@@ -58,9 +58,9 @@ func (c stateCase) run(t *testing.T, bao *framework.OpenBao) {
 			c.mutate(t, node)
 		}
 		r := runDoctor(t, node)
-		assertCheck(t, r, c.id, output.Fail, c.reason, c.substrings...)
+		assertCheck(t, r, c.id, report.Fail, c.reason, c.substrings...)
 		if _, err := store.Inspect(node.files.State); err != nil {
-			assertCheck(t, r, c.id, output.Fail, c.reason, problem.FromError(err).Error())
+			assertCheck(t, r, c.id, report.Fail, c.reason, problem.FromError(err).Error())
 		}
 		if c.files == (stateFiles{}) {
 			assertFindings(t, r, c.id)
@@ -94,8 +94,8 @@ func TestStateFiles(t *testing.T) {
 	t.Parallel()
 	node := newIsolatedNode(t, nodeOptions{})
 	r := runDoctor(t, node)
-	assertCheck(t, r, "registry.state", output.Pass, "", "first start")
-	assertCheck(t, r, "registry.checkpoint", output.Skip, "", "no state")
+	assertCheck(t, r, "registry.state", report.Pass, "", "first start")
+	assertCheck(t, r, "registry.checkpoint", report.Skip, "", "no state")
 	assertPassed(t, r, "registry.metadata", "keyid.deterministic", "socket.path")
 	assertFindings(t, r)
 
@@ -103,13 +103,13 @@ func TestStateFiles(t *testing.T) {
 	node.stopProvider(t)
 	first := readStateFiles(t, node)
 	r = runDoctor(t, node)
-	assertCheck(t, r, "registry.state", output.Pass, "", "generation 1", "version 1")
+	assertCheck(t, r, "registry.state", report.Pass, "", "generation 1", "version 1")
 	assertPassed(t, r, "registry.checkpoint", "registry.metadata", "keyid.deterministic")
 	assertFindingsWhileStopped(t, r)
 
 	node.rotateKey(t, 2)
 	r = runDoctor(t, node)
-	assertCheck(t, r, "registry.metadata", output.Pass, "", "version is 2", "version 1")
+	assertCheck(t, r, "registry.metadata", report.Pass, "", "version is 2", "version 1")
 	assertFindingsWhileStopped(t, r)
 	node.promoteVersion(t, 2)
 	last := readStateFiles(t, node)
@@ -140,11 +140,11 @@ func TestStateFiles(t *testing.T) {
 	onStateFile(truncateFile)(t, bothTruncated)
 	onCheckpoint(truncateFile)(t, bothTruncated)
 	r = runDoctor(t, bothTruncated)
-	assertCheck(t, r, state, output.Fail, "state_unavailable", "state file")
-	assertCheck(t, r, checkpoint, output.Fail, "checkpoint_conflict", "checkpoint")
+	assertCheck(t, r, state, report.Fail, "state_unavailable", "state file")
+	assertCheck(t, r, checkpoint, report.Fail, "checkpoint_conflict", "checkpoint")
 
 	// A control-plane node that joins after the rotation adopts the key.
-	assertCheck(t, runDoctor(t, newNode(t, node.bao, nodeOptions{})), state, output.Pass, "", "adopts", "version 2")
+	assertCheck(t, runDoctor(t, newNode(t, node.bao, nodeOptions{})), state, report.Pass, "", "adopts", "version 2")
 }
 
 func TestStateDirectoryOwnedByAnotherUserAsRoot(t *testing.T) {
@@ -169,7 +169,7 @@ func TestInterruptedSavePasses(t *testing.T) {
 	node.stopProvider(t)
 	removeFile(t, node.files.State+".checkpoint")
 	r := runDoctor(t, node)
-	assertCheck(t, r, "registry.checkpoint", output.Pass, "", "no checkpoint", "next start")
+	assertCheck(t, r, "registry.checkpoint", report.Pass, "", "no checkpoint", "next start")
 	assertFindingsWhileStopped(t, r)
 	node.startProvider(t)
 	if r := runDoctor(t, node); findCheck(t, r, "registry.checkpoint").Message != "" {
@@ -184,8 +184,8 @@ func TestMissingServiceDirectoriesWarn(t *testing.T) {
 	onStateDir(removeFile)(t, node)
 	removeFile(t, filepath.Dir(node.files.Socket))
 	r := runDoctor(t, node)
-	assertCheck(t, r, "registry.state", output.Warn, "state_directory_missing", "state.path", "mode 0700", "systemd-tmpfiles")
-	assertCheck(t, r, "socket.path", output.Warn, "socket_directory_missing", "server.socketPath", "systemd-tmpfiles")
+	assertCheck(t, r, "registry.state", report.Warn, "state_directory_missing", "state.path", "mode 0700", "systemd-tmpfiles")
+	assertCheck(t, r, "socket.path", report.Warn, "socket_directory_missing", "server.socketPath", "systemd-tmpfiles")
 	assertPassed(t, r, "registry.metadata", "keyid.deterministic", "transit.roundtrip")
 	assertFindings(t, r, "registry.state", "socket.path")
 }
@@ -200,14 +200,14 @@ func TestRaisedMinimumVersions(t *testing.T) {
 	node.rotateKey(t, 2)
 	configure(map[string]any{"min_encryption_version": 2})
 	r := runDoctor(t, node)
-	assertCheck(t, r, "registry.metadata", output.Fail, "encryption_blocked",
+	assertCheck(t, r, "registry.metadata", report.Fail, "encryption_blocked",
 		"min_encryption_version", "version 1", status.Problem(status.EncryptionBlocked, "").NextStep)
 	assertFindingsWhileStopped(t, r, "registry.metadata", "transit.roundtrip")
 	configure(map[string]any{"min_encryption_version": 0})
 
 	configure(map[string]any{"min_decryption_version": 2})
 	r = runDoctor(t, node)
-	assertCheck(t, r, "registry.metadata", output.Fail, "versions_blocked", "version 1", "min_decryption_version")
+	assertCheck(t, r, "registry.metadata", report.Fail, "versions_blocked", "version 1", "min_decryption_version")
 	if text := formatCheck(findCheck(t, r, "registry.metadata")); strings.Contains(text, "retire-versions") {
 		t.Errorf("the remedy suggests retiring the active version: %s", text)
 	}
@@ -216,7 +216,7 @@ func TestRaisedMinimumVersions(t *testing.T) {
 	node.promoteVersion(t, 2)
 	configure(map[string]any{"min_decryption_version": 2})
 	r = runDoctor(t, node)
-	assertCheck(t, r, "registry.metadata", output.Fail, "versions_blocked",
+	assertCheck(t, r, "registry.metadata", report.Fail, "versions_blocked",
 		"version 1", "min_decryption_version", "retire-versions --before-version 2")
 	assertPassed(t, r, "transit.roundtrip", "keyid.deterministic")
 	assertFindingsWhileStopped(t, r, "registry.metadata")
@@ -227,7 +227,7 @@ func TestRaisedMinimumVersions(t *testing.T) {
 	must(t, node.bao.Stop())
 	r = runDoctor(t, node)
 	assertPassed(t, r, "registry.state", "registry.checkpoint")
-	assertCheck(t, r, "keyid.deterministic", output.Pass, "", "local state only")
+	assertCheck(t, r, "keyid.deterministic", report.Pass, "", "local state only")
 	assertBlockedBy(t, r, "registry.metadata", "openbao.reachable")
 }
 
@@ -239,7 +239,7 @@ func TestUnsafeLockFile(t *testing.T) {
 	assertFindings(t, runDoctor(t, node)) // A held lock is not a problem.
 	setMode(0o660)(t, node.files.State+".lock")
 	r := runDoctor(t, node)
-	assertCheck(t, r, "registry.state", output.Fail, "lock_file_unusable", "0660", "next start", "chmod 0600")
+	assertCheck(t, r, "registry.state", report.Fail, "lock_file_unusable", "0660", "next start", "chmod 0600")
 	assertFindings(t, r, "registry.state")
 	node.stopProvider(t)
 	if p, err := framework.StartProvider(t.Context(), framework.ProviderOptions{Files: node.files}); err == nil {
@@ -265,11 +265,11 @@ func TestReplacedKeyIsDetected(t *testing.T) {
 	must(t, node.bao.DeleteKey(t.Context(), key))
 	must(t, node.bao.CreateKey(t.Context(), key, map[string]any{"type": "aes256-gcm96"}))
 	r := runDoctor(t, node)
-	assertCheck(t, r, "registry.metadata", output.Fail, "version_rollback", "version 2", "1")
+	assertCheck(t, r, "registry.metadata", report.Fail, "version_rollback", "version 2", "1")
 	node.rotateKey(t, 2)
 	r = runDoctor(t, node)
-	assertCheck(t, r, "registry.metadata", output.Fail, "identity_drift", "versions 1, 2", "restore")
-	assertCheck(t, r, "keyid.deterministic", output.Fail, "key_id_differs", "versions 1, 2", "restore")
-	assertCheck(t, r, "transit.roundtrip", output.Fail, "endpoint_unverified", "decrypt", "restore")
+	assertCheck(t, r, "registry.metadata", report.Fail, "identity_drift", "versions 1, 2", "restore")
+	assertCheck(t, r, "keyid.deterministic", report.Fail, "key_id_differs", "versions 1, 2", "restore")
+	assertCheck(t, r, "transit.roundtrip", report.Fail, "endpoint_unverified", "decrypt", "restore")
 	assertFindingsWhileStopped(t, r, "registry.metadata", "keyid.deterministic", "transit.roundtrip")
 }

@@ -5,8 +5,8 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/provider/cli/doctor"
-	"github.com/baokms/baokms/internal/provider/cli/output"
 	"github.com/baokms/baokms/internal/provider/status"
 	"github.com/baokms/baokms/internal/testutil/poll"
 )
@@ -24,24 +24,24 @@ func TestSocketPath(t *testing.T) {
 		name       string
 		mutate     func(t *testing.T, node *testNode)
 		fields     map[string]any
-		result     output.Result
+		result     report.Result
 		reason     string
 		substrings []string
 	}{
-		{"valid", nil, nil, output.Pass, "", nil},
-		{"world-writable directory", onSocketDir(setMode(0o777)), nil, output.Fail,
+		{"valid", nil, nil, report.Pass, "", nil},
+		{"world-writable directory", onSocketDir(setMode(0o777)), nil, report.Fail,
 			"socket_path_unsafe", []string{"server.socketPath: ", "writable", "chmod go-w"}},
-		{"stale socket", onSocket(createStaleSocket), nil, output.Pass, "", []string{"stale", "next start"}},
+		{"stale socket", onSocket(createStaleSocket), nil, report.Pass, "", []string{"stale", "next start"}},
 		{"no such group", nil, map[string]any{"server.socketGroup": "doctor-no-such-group"},
-			output.Fail, "socket_group_invalid", []string{"server.socketGroup"}},
+			report.Fail, "socket_group_invalid", []string{"server.socketGroup"}},
 		{"world-writable report socket directory", func(t *testing.T, node *testNode) {
 			t.Helper()
 			setMode(0o777)(t, filepath.Dir(node.files.ReportSocket))
 		}, nil,
-			output.Fail, "socket_path_unsafe", []string{"server.reportSocketPath: ", "writable"}},
+			report.Fail, "socket_path_unsafe", []string{"server.reportSocketPath: ", "writable"}},
 		{"no report socket",
 			func(t *testing.T, node *testNode) { t.Helper(); removeFile(t, filepath.Dir(node.files.ReportSocket)) },
-			map[string]any{"server.reportSocketPath": nil}, output.Pass, "", nil},
+			map[string]any{"server.reportSocketPath": nil}, report.Pass, "", nil},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			node := newNode(t, shared, nodeOptions{fields: c.fields})
@@ -55,7 +55,7 @@ func TestSocketPath(t *testing.T) {
 				failing = []string{"socket.path"}
 			}
 			assertFindings(t, r, failing...)
-			assertCheck(t, r, "socket.kms", output.Skip, "", "server.socketPath")
+			assertCheck(t, r, "socket.kms", report.Skip, "", "server.socketPath")
 			assertBlockedBy(t, r, "status.consistency", "socket.kms")
 		})
 	}
@@ -76,14 +76,14 @@ func TestRunningProvider(t *testing.T) {
 	node, parent := newIsolatedNode(t, nodeOptions{}), t
 	node.startProvider(t)
 	r := runDoctor(t, node)
-	assertCheck(t, r, "socket.kms", output.Pass, "", "healthy")
+	assertCheck(t, r, "socket.kms", report.Pass, "", "healthy")
 	assertPassed(t, r, "socket.path", "status.consistency", "registry.state", "registry.checkpoint")
 	assertFindings(t, r)
 
 	t.Run("socket mode differs from the configuration", func(t *testing.T) {
 		node.configure(t, map[string]any{"server.socketMode": "0600"})
 		r := runDoctor(t, node)
-		assertCheck(t, r, "socket.path", output.Warn, "socket_permissions_differ", "mode 0660", "0600", "restart the provider")
+		assertCheck(t, r, "socket.path", report.Warn, "socket_permissions_differ", "mode 0660", "0600", "restart the provider")
 		assertFindings(t, r, "socket.path")
 		node.configure(t, map[string]any{"server.socketMode": nil})
 	})
@@ -92,9 +92,9 @@ func TestRunningProvider(t *testing.T) {
 		r := runDoctor(t, node)
 		verified := runCommand(t, node, doctor.VerifyRotation)
 		must(t, node.provider.Resume())
-		assertCheck(t, verified, "socket.kms", output.Fail, "status_no_answer", "server.socketPath")
-		assertCheck(t, verified, "status.consistency", output.Skip, "", "key_id")
-		assertCheck(t, r, "socket.kms", output.Fail, "status_no_answer", "3s", "restart the provider")
+		assertCheck(t, verified, "socket.kms", report.Fail, "status_no_answer", "server.socketPath")
+		assertCheck(t, verified, "status.consistency", report.Skip, "", "key_id")
+		assertCheck(t, r, "socket.kms", report.Fail, "status_no_answer", "3s", "restart the provider")
 		assertFindings(t, r, "socket.kms")
 		assertPassed(t, r, "socket.path")
 		poll.UntilSuccess(t, "the provider to recover", func() error { return node.provider.Ready(t.Context()) })
@@ -114,7 +114,7 @@ func TestRunningProvider(t *testing.T) {
 		deleteState := func() { removeFile(t, node.files.State); removeFile(t, node.files.State+".checkpoint") }
 		deleteState()
 		r := runDoctor(t, node)
-		assertCheck(t, r, "status.consistency", output.Fail, "status_inconsistent", "state.path", "do not restart")
+		assertCheck(t, r, "status.consistency", report.Fail, "status_inconsistent", "state.path", "do not restart")
 		assertFindings(t, r, "status.consistency")
 		files.writeTo(t, node)
 		assertFindings(t, runDoctor(t, node))
@@ -132,11 +132,11 @@ func TestRunningProvider(t *testing.T) {
 		poll.Until(t, "the provider to become unhealthy", func() bool { return node.provider.Ready(t.Context()) != nil })
 		r := runDoctor(t, node)
 		c := findCheck(t, r, "socket.kms")
-		if c.Result != output.Fail ||
+		if c.Result != report.Fail ||
 			c.Reason != "metadata_read_failed" && c.Reason != "deep_probe_failed" && c.Reason != "circuit_breaker_open" {
 			t.Errorf("socket.kms is %s %q, want a probe failure: %s", c.Result, c.Reason, formatCheck(c))
 		}
-		assertCheck(t, r, "socket.kms", output.Fail, c.Reason, status.Problem(status.Reason(c.Reason), "").Summary)
+		assertCheck(t, r, "socket.kms", report.Fail, c.Reason, status.Problem(status.Reason(c.Reason), "").Summary)
 		assertFindings(t, r, "openbao.reachable", "socket.kms")
 		assertBlockedBy(t, r, "status.consistency", "socket.kms")
 		must(t, node.bao.Unseal(t.Context()))
@@ -147,8 +147,8 @@ func TestRunningProvider(t *testing.T) {
 		node.provider.Kill()
 		node.provider = nil
 		r := runDoctor(t, node)
-		assertCheck(t, r, "socket.path", output.Pass, "", "stale")
-		assertCheck(t, r, "socket.kms", output.Fail, "provider_not_running", "connection refused")
+		assertCheck(t, r, "socket.path", report.Pass, "", "stale")
+		assertCheck(t, r, "socket.kms", report.Fail, "provider_not_running", "connection refused")
 		assertFindingsWhileStopped(t, r)
 	})
 }
@@ -168,7 +168,7 @@ func TestStatusInconsistentWithRolledBackState(t *testing.T) {
 	assertFindings(t, runDoctor(t, node))
 	first.writeTo(t, node)
 	r := runDoctor(t, node)
-	assertCheck(t, r, "status.consistency", output.Fail, "status_inconsistent", "not in the state file", "keep both state files")
+	assertCheck(t, r, "status.consistency", report.Fail, "status_inconsistent", "not in the state file", "keep both state files")
 	assertFindings(t, r, "status.consistency")
 	last.writeTo(t, node)
 	assertFindings(t, runDoctor(t, node))

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/provider/cli/output"
 	"github.com/baokms/baokms/internal/provider/fault"
 	"github.com/baokms/baokms/test/framework"
@@ -28,13 +29,13 @@ func TestHealthyNodePasses(t *testing.T) {
 	node := newNode(t, sharedOpenBao(t), nodeOptions{})
 	r := runDoctor(t, node)
 	assertPassed(t, r, "openbao.reachable", "clock.skew")
-	assertCheck(t, r, "openbao.tls", output.Pass, "", time.Now().UTC().Add(year).Format("2006"))
-	assertCheck(t, r, "auth.material", output.Pass, "", "JWT", "until")
-	assertCheck(t, r, "auth.login", output.Pass, "", "1h")
+	assertCheck(t, r, "openbao.tls", report.Pass, "", time.Now().UTC().Add(year).Format("2006"))
+	assertCheck(t, r, "auth.material", report.Pass, "", "JWT", "until")
+	assertCheck(t, r, "auth.login", report.Pass, "", "1h")
 	assertPassed(t, r, "auth.policy")
-	assertCheck(t, r, "transit.key", output.Pass, "", "latest version is 1")
+	assertCheck(t, r, "transit.key", report.Pass, "", "latest version is 1")
 	assertPassed(t, r, "transit.profile", "transit.upsert")
-	assertCheck(t, r, "transit.roundtrip", output.Pass, "", "version 1")
+	assertCheck(t, r, "transit.roundtrip", report.Pass, "", "version 1")
 	assertFindings(t, r)
 	if r.Provider == nil || r.Provider.Name != framework.ProviderName || r.Provider.Version != "v0.0.0-test" {
 		t.Errorf("Provider = %+v, want the configured name and the build version", r.Provider)
@@ -59,7 +60,7 @@ func TestOpenBaoUnreachable(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			node := newNode(t, shared, nodeOptions{fields: map[string]any{"openbao.address": c.address, "openbao.timeout": c.timeout}})
 			r := runDoctor(t, node)
-			assertCheck(t, r, "openbao.reachable", output.Fail, c.reason, c.substrings...)
+			assertCheck(t, r, "openbao.reachable", report.Fail, c.reason, c.substrings...)
 			assertFindings(t, r, "openbao.reachable")
 			assertPassed(t, r, "config.valid", "auth.material")
 			for _, id := range []string{"openbao.tls", "clock.skew", "auth.login"} {
@@ -72,7 +73,7 @@ func TestOpenBaoUnreachable(t *testing.T) {
 		node := newNode(t, shared, nodeOptions{direct: true})
 		must(t, shared.Seal(t.Context()))
 		r := runDoctor(t, node)
-		assertCheck(t, r, "openbao.reachable", output.Fail, "openbao_sealed", "unseal")
+		assertCheck(t, r, "openbao.reachable", report.Fail, "openbao_sealed", "unseal")
 		assertFindings(t, r, "openbao.reachable")
 		assertPassed(t, r, "clock.skew")
 		assertBlockedBy(t, r, "auth.login", "openbao.reachable")
@@ -83,7 +84,7 @@ func TestOpenBaoUnreachable(t *testing.T) {
 		node := newNode(t, shared, nodeOptions{direct: true})
 		must(t, shared.Stop())
 		r := runDoctor(t, node)
-		assertCheck(t, r, "openbao.reachable", output.Fail, "openbao_connection_failed", fault.ConnectionFailed.Text())
+		assertCheck(t, r, "openbao.reachable", report.Fail, "openbao_connection_failed", fault.ConnectionFailed.Text())
 		assertFindings(t, r, "openbao.reachable")
 		must(t, shared.Restart(t.Context()))
 	})
@@ -94,7 +95,7 @@ func assertBlockedBy(t *testing.T, r *output.Report, id, blocker string) {
 	t.Helper()
 	c := findCheck(t, r, id)
 	for _, other := range c.SkippedBecause {
-		if c.Result == output.Skip && other == blocker {
+		if c.Result == report.Skip && other == blocker {
 			return
 		}
 	}
@@ -109,15 +110,15 @@ func TestOpenBaoHealthResponses(t *testing.T) {
 		name       string
 		status     int
 		body       string
-		result     output.Result
+		result     report.Result
 		reason     string
 		substrings []string
 	}{
 		{"not initialized", 200, `{"initialized":false,"sealed":true,"standby":true}`,
-			output.Fail, "openbao_not_initialized", []string{"never reinitialize"}},
-		{"standby", 200, `{"initialized":true,"sealed":false,"standby":true}`, output.Pass, "", []string{"standby"}},
-		{"another service", 404, `not found`, output.Pass, "", []string{"HTTP 404"}},
-		{"redirect", 307, ``, output.Fail, "openbao_unavailable", []string{"redirect", "HTTP 307"}},
+			report.Fail, "openbao_not_initialized", []string{"never reinitialize"}},
+		{"standby", 200, `{"initialized":true,"sealed":false,"standby":true}`, report.Pass, "", []string{"standby"}},
+		{"another service", 404, `not found`, report.Pass, "", []string{"HTTP 404"}},
+		{"redirect", 307, ``, report.Fail, "openbao_unavailable", []string{"redirect", "HTTP 307"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			removeOverride := node.proxy.Override("/sys/health", func(rw http.ResponseWriter, _ *http.Request) {
@@ -127,7 +128,7 @@ func TestOpenBaoHealthResponses(t *testing.T) {
 			defer removeOverride()
 			r := runDoctor(t, node)
 			assertCheck(t, r, "openbao.reachable", c.result, c.reason, c.substrings...)
-			if c.result == output.Fail {
+			if c.result == report.Fail {
 				assertFindings(t, r, "openbao.reachable")
 			} else {
 				assertFindings(t, r)
@@ -142,7 +143,7 @@ func TestUnavailableEndpointWarns(t *testing.T) {
 	bao := sharedOpenBao(t)
 	r := runDoctor(t, newNode(t, bao,
 		nodeOptions{fields: map[string]any{"openbao.address": []string{"https://127.0.0.1:1", bao.Address()}}}))
-	assertCheck(t, r, "openbao.reachable", output.Warn, "openbao_address_lost", "127.0.0.1:1 (")
+	assertCheck(t, r, "openbao.reachable", report.Warn, "openbao_address_lost", "127.0.0.1:1 (")
 	assertFindings(t, r, "openbao.reachable")
 }
 
@@ -154,6 +155,6 @@ func TestClockSkewFails(t *testing.T) {
 		fmt.Fprint(rw, `{"initialized":true,"sealed":false,"standby":false}`)
 	})()
 	r := runDoctor(t, node)
-	assertCheck(t, r, "clock.skew", output.Fail, "clock_skew", "ahead of", "auth.jwt.clockSkewLeeway (30s)")
+	assertCheck(t, r, "clock.skew", report.Fail, "clock_skew", "ahead of", "auth.jwt.clockSkewLeeway (30s)")
 	assertFindings(t, r, "clock.skew")
 }

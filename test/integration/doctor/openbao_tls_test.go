@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/baokms/baokms/internal/provider/cli/output"
+	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/testutil/certtest"
 	"github.com/baokms/baokms/test/conformance/interpose"
 	"github.com/baokms/baokms/test/framework/testenv"
@@ -79,7 +79,7 @@ func TestOpenBaoTLS(t *testing.T) {
 				c.mutate(t, node)
 			}
 			r := runDoctor(t, node)
-			assertCheck(t, r, "openbao.tls", output.Fail, "openbao_tls_failed", c.substrings...)
+			assertCheck(t, r, "openbao.tls", report.Fail, "openbao_tls_failed", c.substrings...)
 			seen.assertDistinct(t, r, "openbao.tls")
 			assertFindings(t, r, "openbao.tls")
 			assertPassed(t, r, "openbao.reachable", "auth.material")
@@ -109,7 +109,7 @@ func TestUnusableCAFile(t *testing.T) {
 			c.write(t, path)
 			node.configure(t, map[string]any{"openbao.caCertFile": path})
 			r := runDoctor(t, node)
-			assertCheck(t, r, "openbao.tls", output.Fail, "ca_file_unusable", c.substrings...)
+			assertCheck(t, r, "openbao.tls", report.Fail, "ca_file_unusable", c.substrings...)
 			assertFindings(t, r, "openbao.tls")
 			for _, id := range []string{"openbao.reachable", "clock.skew", "auth.login"} {
 				assertBlockedBy(t, r, id, "openbao.tls")

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/provider/cli/doctor"
 	"github.com/baokms/baokms/internal/provider/cli/output"
 	"github.com/baokms/baokms/internal/testutil/poll"
@@ -55,7 +56,7 @@ func verifyRotation(t *testing.T, node *testNode) rotationReport {
 	return rotationReport{r}
 }
 
-func (r rotationReport) assertResult(t *testing.T, want output.Result) {
+func (r rotationReport) assertResult(t *testing.T, want report.Result) {
 	t.Helper()
 	if r.Result != want {
 		t.Errorf("the result is %s, want %s: %+v", r.Result, want, r.Checks)
@@ -161,7 +162,7 @@ func TestReportsAtEachRotationStage(t *testing.T) {
 
 	node.startProvider(t)
 	r = verifyRotation(t, node)
-	r.assertResult(t, output.Pass)
+	r.assertResult(t, report.Pass)
 	r.assertSnapshots(t, true, "1 active agrees")
 	r.assertRotation(t, "active", 1, "no changes")
 	if r.Confidence != "limited" || len(r.Limitations) == 0 {
@@ -172,7 +173,7 @@ func TestReportsAtEachRotationStage(t *testing.T) {
 	// The key is rotated, but the provider has not observed it yet.
 	node.rotateKey(t, 2)
 	r = verifyRotation(t, node)
-	r.assertResult(t, output.Pass)
+	r.assertResult(t, report.Pass)
 	r.assertSnapshots(t, true, "1 active agrees")
 	r.assertRotation(t, "active", 1, "version 2", "pending", "within 12h",
 		"2 successful", "12h apart", "version 2 becomes active", "at least 25h")
@@ -182,7 +183,7 @@ func TestReportsAtEachRotationStage(t *testing.T) {
 
 	node.observeOnce(t)
 	r = verifyRotation(t, node)
-	r.assertResult(t, output.Pass)
+	r.assertResult(t, report.Pass)
 	r.assertSnapshots(t, true, "1 active agrees", "2 pending agrees")
 	r.assertPending(t, 2, 1, false)
 	r.assertRotation(t, "pending", 1, "2 successful", "12h apart", "at least 13h")
@@ -192,28 +193,28 @@ func TestReportsAtEachRotationStage(t *testing.T) {
 	r = verifyRotation(t, node)
 	r.assertRotation(t, "pending", 1, "server.socketPath", "at most 12h apart", "startup", "at least 1h", "startup")
 	assertFindings(t, r.Report, "status.consistency")
-	assertCheck(t, r.Report, "status.consistency", output.Warn, "not_judged", "start the provider")
+	assertCheck(t, r.Report, "status.consistency", report.Warn, "not_judged", "start the provider")
 
 	node.observeOnce(t)
 	restartedAt := time.Now()
 	node.observeOnce(t)
 	r = verifyRotation(t, node)
-	r.assertResult(t, output.Pass)
+	r.assertResult(t, report.Pass)
 	r.assertPending(t, 2, 3, true)
 	assertPromotionEstimate(t, r, restartedAt)
 
 	// min_encryption_version blocks the active version.
 	must(t, node.bao.ConfigureKey(t.Context(), key, map[string]any{"min_encryption_version": 2}))
 	r = verifyRotation(t, node)
-	r.assertResult(t, output.Fail)
+	r.assertResult(t, report.Fail)
 	r.assertRotation(t, "pending", 1, "Encrypt", "min_encryption_version 2", "version 1", "until version 2", "version 2 becomes active")
-	assertCheck(t, r.Report, "registry.metadata", output.Fail, "encryption_blocked")
-	assertCheck(t, r.Report, "transit.roundtrip", output.Fail, "encryption_blocked")
+	assertCheck(t, r.Report, "registry.metadata", report.Fail, "encryption_blocked")
+	assertCheck(t, r.Report, "transit.roundtrip", report.Fail, "encryption_blocked")
 
 	node.promoteVersion(t, 2)
 	node.startProvider(t)
 	r = verifyRotation(t, node)
-	r.assertResult(t, output.Pass)
+	r.assertResult(t, report.Pass)
 	r.assertSnapshots(t, true, "1 retired agrees", "2 active agrees")
 	r.assertRotation(t, "active", 2, "no changes", "rewrite", "version 1", "retire-versions --before-version 2")
 	if next := r.Next; len(next) != 2 || len(next[1].Commands) != 1 ||

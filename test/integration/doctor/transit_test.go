@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/policy"
-	"github.com/baokms/baokms/internal/provider/cli/output"
 	"github.com/baokms/baokms/internal/provider/fault"
 )
 
@@ -32,7 +32,7 @@ func TestTransitKey(t *testing.T) {
 	t.Run("wrong key name", func(t *testing.T) {
 		node.useKey(t, mount, key+"-none")
 		r := runDoctor(t, node)
-		assertCheck(t, r, "transit.key", output.Fail, "transit_key_missing", fault.KeyMissing.Text(), "(HTTP 404)", "create")
+		assertCheck(t, r, "transit.key", report.Fail, "transit_key_missing", fault.KeyMissing.Text(), "(HTTP 404)", "create")
 		assertFindings(t, r, "transit.key")
 		assertPassed(t, r, "auth.policy", "transit.upsert")
 		for _, id := range []string{"transit.profile", "transit.roundtrip"} {
@@ -42,8 +42,8 @@ func TestTransitKey(t *testing.T) {
 	t.Run("wrong mount path", func(t *testing.T) {
 		node.useKey(t, mount+"-none", key)
 		r := runDoctor(t, node)
-		assertCheck(t, r, "transit.key", output.Fail, "transit_key_missing", "transit.mountPath", "enable the Transit engine")
-		assertCheck(t, r, "transit.upsert", output.Fail, "upsert_check_failed", "transit.mountPath", "enable the Transit engine")
+		assertCheck(t, r, "transit.key", report.Fail, "transit_key_missing", "transit.mountPath", "enable the Transit engine")
+		assertCheck(t, r, "transit.upsert", report.Fail, "upsert_check_failed", "transit.mountPath", "enable the Transit engine")
 		assertFindings(t, r, "transit.key", "transit.upsert")
 	})
 	t.Run("empty Transit mount", func(t *testing.T) {
@@ -51,7 +51,7 @@ func TestTransitKey(t *testing.T) {
 		must(t, node.bao.Root().Do(t.Context(), http.MethodPost, "sys/mounts/"+emptyMount, map[string]any{"type": "transit"}, nil))
 		node.useKey(t, emptyMount, key)
 		r := runDoctor(t, node)
-		assertCheck(t, r, "transit.key", output.Fail, "transit_key_missing", fault.KeyMissing.Text())
+		assertCheck(t, r, "transit.key", report.Fail, "transit_key_missing", fault.KeyMissing.Text())
 		assertFindings(t, r, "transit.key", "transit.upsert")
 	})
 	t.Run("deleted", func(t *testing.T) {
@@ -59,7 +59,7 @@ func TestTransitKey(t *testing.T) {
 		assertFindings(t, runDoctor(t, node))
 		must(t, node.bao.DeleteKey(t.Context(), key))
 		r := runDoctor(t, node)
-		assertCheck(t, r, "transit.key", output.Fail, "transit_key_missing")
+		assertCheck(t, r, "transit.key", report.Fail, "transit_key_missing")
 		assertFindings(t, r, "transit.key")
 	})
 }
@@ -86,7 +86,7 @@ func (node *testNode) testInvalidProfiles(t *testing.T) {
 			}
 			node.useKey(t, mount, name)
 			r := runDoctor(t, node)
-			assertCheck(t, r, "transit.profile", output.Fail, "profile_invalid", c.substrings...)
+			assertCheck(t, r, "transit.profile", report.Fail, "profile_invalid", c.substrings...)
 			assertFindings(t, r, "transit.profile")
 			assertPassed(t, r, "transit.key", "transit.upsert")
 			if c.noRoundTrip {
@@ -102,7 +102,7 @@ func (node *testNode) testUpsertAllowed(t *testing.T) {
 	t.Helper()
 	must(t, node.bao.AllowUpsert(t.Context(), true))
 	r := runDoctor(t, node)
-	assertCheck(t, r, "transit.upsert", output.Fail, "upsert_allowed", "disable_upsert")
+	assertCheck(t, r, "transit.upsert", report.Fail, "upsert_allowed", "disable_upsert")
 	assertFindings(t, r, "transit.upsert")
 	assertPassed(t, r, "transit.key", "transit.profile")
 	assertBlockedBy(t, r, "transit.roundtrip", "transit.upsert")
@@ -143,7 +143,7 @@ func TestRoundTripFailures(t *testing.T) {
 			})
 			defer removeOverride()
 			r := runDoctor(t, node)
-			assertCheck(t, r, "transit.roundtrip", output.Fail, c.reason, c.substrings...)
+			assertCheck(t, r, "transit.roundtrip", report.Fail, c.reason, c.substrings...)
 			seen.assertDistinct(t, r, "transit.roundtrip")
 			assertFindings(t, r, "transit.roundtrip")
 		})

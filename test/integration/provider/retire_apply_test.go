@@ -11,6 +11,7 @@ import (
 
 	kmsapi "k8s.io/kms/apis/v2"
 
+	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/provider/cli/output"
 	"github.com/baokms/baokms/test/framework"
 	"github.com/baokms/baokms/test/framework/kmstest"
@@ -67,7 +68,7 @@ func TestConcurrentRetirements(t *testing.T) {
 		saved := 0
 		for _, result := range results {
 			switch {
-			case result.ExitCode == 0 && result.Check("state.saved").Result == output.Pass:
+			case result.ExitCode == 0 && result.Check("state.saved").Result == report.Pass:
 				saved++
 				outcomes["saved"]++
 			case result.ExitCode == 0 && result.Report.NextStateHash == s.plan.NextStateHash && result.Report.StateHash == s.plan.NextStateHash:

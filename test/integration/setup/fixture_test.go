@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/bundle"
 	"github.com/baokms/baokms/internal/provider/cli/doctor"
 	"github.com/baokms/baokms/internal/provider/cli/output"
@@ -221,7 +222,7 @@ func (n *node) installFiles(t *testing.T) {
 
 // assertDoctorPasses runs doctor and requires every check to pass, except for those with an
 // expected result in exceptions.
-func (n *node) assertDoctorPasses(t *testing.T, exceptions map[string]output.Result) {
+func (n *node) assertDoctorPasses(t *testing.T, exceptions map[string]report.Result) {
 	t.Helper()
 	o := doctor.Options{
 		ConfigPath: n.relocatePaths(n.instance.ConfigPath()),
@@ -238,10 +239,10 @@ func (n *node) assertDoctorPasses(t *testing.T, exceptions map[string]output.Res
 		if c.Reason == "certificate_expires_soon" {
 			continue // test server certificates are valid for one day
 		}
-		if strings.HasPrefix(c.ID, "apiserver.") && c.Result != output.Fail {
+		if strings.HasPrefix(c.ID, "apiserver.") && c.Result != report.Fail {
 			continue // most nodes in these tests have no API server
 		}
-		if want, listed := exceptions[c.ID]; listed && c.Result != want || !listed && c.Result != output.Pass {
+		if want, listed := exceptions[c.ID]; listed && c.Result != want || !listed && c.Result != report.Pass {
 			t.Errorf("%s: %s %s: %s; %s", c.ID, c.Result, c.Reason, c.Message, c.NextStep)
 		}
 	}

@@ -20,8 +20,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/docs"
-	"github.com/baokms/baokms/internal/provider/cli/output"
 	"github.com/baokms/baokms/internal/provider/config"
 	"github.com/baokms/baokms/internal/testutil/doctest"
 	"github.com/baokms/baokms/internal/testutil/poll"
@@ -77,7 +77,7 @@ func TestKeyMigrationFromDecryptOnlyProvider(t *testing.T) {
 
 	m.restartOldProvider(m.readOldConfig() + doctest.Code(t, docs.MigrateKey, "allow-exportable-key"))
 	want := maps.Clone(skippedAfterStart)
-	want["transit.profile"] = output.Warn
+	want["transit.profile"] = report.Warn
 	m.old.assertDoctorPasses(t, want)
 	if !strings.Contains(m.old.provider.Logs(), "exportable_key_allowed") {
 		t.Error("the provider did not log exportable_key_allowed")

@@ -3,17 +3,17 @@ package setup
 import (
 	"testing"
 
-	"github.com/baokms/baokms/internal/provider/cli/output"
+	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/provider/config"
 )
 
 // The doctor checks that are skipped before and after the provider starts.
 var (
-	skippedBeforeStart = map[string]output.Result{
-		"registry.checkpoint": output.Skip, "status.consistency": output.Skip, "socket.kms": output.Skip,
-		"encryptionconfig.provider": output.Skip, "encryptionconfig.identity": output.Skip,
+	skippedBeforeStart = map[string]report.Result{
+		"registry.checkpoint": report.Skip, "status.consistency": report.Skip, "socket.kms": report.Skip,
+		"encryptionconfig.provider": report.Skip, "encryptionconfig.identity": report.Skip,
 	}
-	skippedAfterStart = map[string]output.Result{"encryptionconfig.provider": output.Skip, "encryptionconfig.identity": output.Skip}
+	skippedAfterStart = map[string]report.Result{"encryptionconfig.provider": report.Skip, "encryptionconfig.identity": report.Skip}
 )
 
 // TestInstall goes from an empty OpenBao server to a running provider with each auth method.

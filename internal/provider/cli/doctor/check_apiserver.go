@@ -9,7 +9,6 @@ import (
 	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/apiserver/metrics"
 	"github.com/baokms/baokms/internal/identity"
-	"github.com/baokms/baokms/internal/provider/cli/output"
 )
 
 // Reason codes of the API server checks.
@@ -27,7 +26,7 @@ const (
 )
 
 // checkAPIServerUsage checks that an API server polls the running provider.
-func checkAPIServerUsage(_ context.Context, e *checkEnv) output.Check {
+func checkAPIServerUsage(_ context.Context, e *checkEnv) report.Check {
 	usage := e.running.usage
 	if usage == nil {
 		return newSkip("unknown: the running provider is an older version that does not report API server calls")
@@ -51,7 +50,7 @@ func checkAPIServerUsage(_ context.Context, e *checkEnv) output.Check {
 
 // checkAPIServerWrites checks how the API server has stored objects. Only its metrics show this,
 // because a KMS v2 provider is not called for individual writes.
-func checkAPIServerWrites(ctx context.Context, e *checkEnv) output.Check {
+func checkAPIServerWrites(ctx context.Context, e *checkEnv) report.Check {
 	if e.opts.APIServerMetrics == "" {
 		return newSkip("unknown whether writes are encrypted: pass --api-server-metrics")
 	}
@@ -68,7 +67,7 @@ func checkAPIServerWrites(ctx context.Context, e *checkEnv) output.Check {
 	return e.diagnoseWrites(ctx, snapshot)
 }
 
-func (e *checkEnv) diagnoseWrites(ctx context.Context, snapshot *metrics.Snapshot) output.Check {
+func (e *checkEnv) diagnoseWrites(ctx context.Context, snapshot *metrics.Snapshot) report.Check {
 	plaintext := strings.Join(snapshot.PlaintextResources(), ", ")
 	// Counters survive a reload. Only the loaded file shows whether plaintext writes have ended.
 	isFileLoaded := e.encryption != nil && e.encryption.hash == snapshot.ConfigurationHash

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/baokms/baokms/internal/provider/cli/output"
+	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/provider/status"
 )
 
@@ -17,14 +17,14 @@ func TestAPIServerUsage(t *testing.T) {
 	for _, c := range []struct {
 		name, encryptionConfig string
 		usage                  *status.Usage
-		want                   output.Result
+		want                   report.Result
 	}{
-		{"older provider", "", nil, output.Skip},
-		{"recent start", "file", &status.Usage{Idle: time.Minute}, output.Skip},
-		{"polled", "", &status.Usage{Called: true, Idle: time.Minute}, output.Pass},
-		{"calls stopped", "", &status.Usage{Called: true, Idle: 3 * time.Minute}, output.Fail},
-		{"never called", "", &status.Usage{Idle: 3 * time.Minute}, output.Warn},
-		{"never called despite a configuration", "file", &status.Usage{Idle: 3 * time.Minute}, output.Fail},
+		{"older provider", "", nil, report.Skip},
+		{"recent start", "file", &status.Usage{Idle: time.Minute}, report.Skip},
+		{"polled", "", &status.Usage{Called: true, Idle: time.Minute}, report.Pass},
+		{"calls stopped", "", &status.Usage{Called: true, Idle: 3 * time.Minute}, report.Fail},
+		{"never called", "", &status.Usage{Idle: 3 * time.Minute}, report.Warn},
+		{"never called despite a configuration", "file", &status.Usage{Idle: 3 * time.Minute}, report.Fail},
 	} {
 		e := &checkEnv{opts: Options{EncryptionConfig: c.encryptionConfig}, running: &providerStatus{usage: c.usage}}
 		if got := checkAPIServerUsage(t.Context(), e); got.Result != c.want {
@@ -61,19 +61,19 @@ func TestAPIServerWrites(t *testing.T) {
 	}
 	for _, c := range []struct {
 		name, metrics, file string
-		result              output.Result
+		result              report.Result
 		reason              string
 	}{
-		{"empty input", "", "", output.Fail, reasonMetricsUnreadable},
-		{"no encryption flag", started, kmsFirst, output.Fail, reasonProviderUnused},
-		{"idle", polled, "", output.Warn, reasonNoEncryptedWrites},
-		{"encrypting", encrypted, "", output.Pass, ""},
-		{"plaintext", polled + plaintext, "", output.Fail, reasonPlaintextWrites},
-		{"plaintext of unknown age", encrypted + plaintext + reloaded, kmsFirst, output.Warn, reasonPlaintextWrites},
-		{"plaintext of an unknown resource", encrypted + strings.Replace(plaintext, `resource="secrets",`, "", 1), "", output.Skip, ""},
-		{"broken by a reload", polled + plaintext + reloaded + loaded(identityFirst), identityFirst, output.Fail, reasonPlaintextWrites},
-		{"repaired by a reload", encrypted + plaintext + reloaded + loaded(kmsFirst), kmsFirst, output.Pass, ""},
-		{"file not loaded", polled + loaded(identityFirst), kmsFirst, output.Fail, reasonConfigNotLoaded},
+		{"empty input", "", "", report.Fail, reasonMetricsUnreadable},
+		{"no encryption flag", started, kmsFirst, report.Fail, reasonProviderUnused},
+		{"idle", polled, "", report.Warn, reasonNoEncryptedWrites},
+		{"encrypting", encrypted, "", report.Pass, ""},
+		{"plaintext", polled + plaintext, "", report.Fail, reasonPlaintextWrites},
+		{"plaintext of unknown age", encrypted + plaintext + reloaded, kmsFirst, report.Warn, reasonPlaintextWrites},
+		{"plaintext of an unknown resource", encrypted + strings.Replace(plaintext, `resource="secrets",`, "", 1), "", report.Skip, ""},
+		{"broken by a reload", polled + plaintext + reloaded + loaded(identityFirst), identityFirst, report.Fail, reasonPlaintextWrites},
+		{"repaired by a reload", encrypted + plaintext + reloaded + loaded(kmsFirst), kmsFirst, report.Pass, ""},
+		{"file not loaded", polled + loaded(identityFirst), kmsFirst, report.Fail, reasonConfigNotLoaded},
 	} {
 		e := &checkEnv{opts: Options{APIServerMetrics: writeInput(c.metrics)}, running: &providerStatus{keyID: keyID}}
 		if c.file != "" {

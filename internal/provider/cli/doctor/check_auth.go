@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/provider/auth"
-	"github.com/baokms/baokms/internal/provider/cli/output"
 	"github.com/baokms/baokms/internal/provider/config"
 )
 
@@ -20,7 +20,7 @@ const (
 )
 
 // checkAuthMaterial validates the local credential without sending any request.
-func checkAuthMaterial(_ context.Context, e *checkEnv) output.Check {
+func checkAuthMaterial(_ context.Context, e *checkEnv) report.Check {
 	for _, f := range auth.Files(e.config.Auth) {
 		if err := f.Check(); err != nil {
 			return diagnoseFileError(reasonCredential, f.Field, f.Path, err)
@@ -37,7 +37,7 @@ func checkAuthMaterial(_ context.Context, e *checkEnv) output.Check {
 			"issue client certificates from a dedicated CA, and remove the cluster's CA from the OpenBao role")
 	}
 	result := e.checkCredentialExpiry(credential.Expiry)
-	if credential.IssuedByKubernetes && result.Result != output.Warn {
+	if credential.IssuedByKubernetes && result.Result != report.Warn {
 		return newWarning(reasonServiceAccountToken,
 			"the JWT is a Kubernetes service account token: if it is issued by the cluster that this "+
 				"provider serves, the API server and the provider depend on each other to start",
@@ -47,7 +47,7 @@ func checkAuthMaterial(_ context.Context, e *checkEnv) output.Check {
 }
 
 // diagnoseCredentialError converts an error from local credential validation into a failed check.
-func (e *checkEnv) diagnoseCredentialError(err error) output.Check {
+func (e *checkEnv) diagnoseCredentialError(err error) report.Check {
 	f := asFault(err)
 	if f == nil {
 		return failFromFault(err)
@@ -60,7 +60,7 @@ func (e *checkEnv) diagnoseCredentialError(err error) output.Check {
 }
 
 // checkCredentialExpiry warns if a valid credential is about to expire.
-func (e *checkEnv) checkCredentialExpiry(expiry time.Time) output.Check {
+func (e *checkEnv) checkCredentialExpiry(expiry time.Time) report.Check {
 	if expiry.IsZero() {
 		return newPass("the credential is readable; its expiration time is unknown")
 	}
@@ -85,7 +85,7 @@ func (e *checkEnv) checkCredentialExpiry(expiry time.Time) output.Check {
 }
 
 // checkLogin logs in to OpenBao. Later checks reuse the token.
-func checkLogin(ctx context.Context, e *checkEnv) output.Check {
+func checkLogin(ctx context.Context, e *checkEnv) report.Check {
 	if _, err := e.backend.Session.Token(ctx); err != nil {
 		return failFromFault(err)
 	}
@@ -101,7 +101,7 @@ const (
 
 // checkTokenLimits evaluates the TTL and use limit of the issued token. The result does not depend
 // on the current time.
-func (e *checkEnv) checkTokenLimits(ttl time.Duration, uses int) output.Check {
+func (e *checkEnv) checkTokenLimits(ttl time.Duration, uses int) report.Check {
 	window := e.config.Auth.LoginBeforeExpiry
 	short := ttl < 2*time.Duration(window)
 	message := "OpenBao issued a token with a TTL of " + formatDuration(ttl)

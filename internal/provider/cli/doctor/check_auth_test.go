@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/policy"
 	"github.com/baokms/baokms/internal/provider/auth"
-	"github.com/baokms/baokms/internal/provider/cli/output"
 	"github.com/baokms/baokms/internal/provider/config"
 	"github.com/baokms/baokms/internal/testutil/goldentest"
 )
@@ -33,7 +33,7 @@ func TestCredentialExpiry(t *testing.T) {
 		e.config.Auth.Cert = &config.CertAuth{MinRemainingTTL: config.Duration(24 * time.Hour)}
 		c.want.assert(t, c.name, e.checkCredentialExpiry(noon.Add(c.remaining)))
 	}
-	if f := newJWTEnv().checkCredentialExpiry(time.Time{}); f.Result != output.Pass || !strings.Contains(f.Message, "unknown") {
+	if f := newJWTEnv().checkCredentialExpiry(time.Time{}); f.Result != report.Pass || !strings.Contains(f.Message, "unknown") {
 		t.Errorf("unknown expiry: got %+v, want a pass that reports it as unknown", f)
 	}
 }
@@ -46,7 +46,7 @@ func TestCredentialPathIsRedacted(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "/secret/place/jwt") {
 		t.Fatalf("Check() = %v, want an error with the path", err)
 	}
-	for _, f := range []output.Check{e.diagnoseCredentialError(err), failFromFault(err)} {
+	for _, f := range []report.Check{e.diagnoseCredentialError(err), failFromFault(err)} {
 		if strings.Contains(f.Message+f.NextStep, "/secret") ||
 			!strings.Contains(f.Message, "the file in auth.jwt.jwtFile does not exist") {
 			t.Errorf("got %+v, want the error detail without the path", f)

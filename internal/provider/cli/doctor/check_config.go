@@ -10,9 +10,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/provider/auth"
 	"github.com/baokms/baokms/internal/provider/backend"
-	"github.com/baokms/baokms/internal/provider/cli/output"
 	"github.com/baokms/baokms/internal/provider/config"
 	"github.com/baokms/baokms/internal/provider/files"
 	"github.com/baokms/baokms/internal/provider/problem"
@@ -35,7 +35,7 @@ const runAsProvider = "run this command as the provider's user (runuser -u openb
 
 // checkConfigValid validates the content of the configuration file, even if its permissions are
 // unsafe, and creates the OpenBao client.
-func checkConfigValid(_ context.Context, e *checkEnv) output.Check {
+func checkConfigValid(_ context.Context, e *checkEnv) report.Check {
 	inspection := config.Inspect(e.opts.ConfigPath, config.Getenv(e.opts.Getenv))
 	if r := inspection.ContentErr; r != nil {
 		if r.Err != nil {
@@ -48,7 +48,7 @@ func checkConfigValid(_ context.Context, e *checkEnv) output.Check {
 	if e.backend, e.backendErr = backend.Open(inspection.Config, backend.Options{}); e.backend != nil {
 		e.readKey = e.backend.Transit.ReadKey
 	}
-	return output.Check{}
+	return report.Check{}
 }
 
 // describeConfigPath names the source of the configuration path without revealing the path.
@@ -65,7 +65,7 @@ func (e *checkEnv) describeConfigPath() string {
 }
 
 // diagnoseConfigReadError returns the result for a configuration file that could not be read.
-func diagnoseConfigReadError(err error, pathSource string) output.Check {
+func diagnoseConfigReadError(err error, pathSource string) report.Check {
 	p := problem.FromError(err)
 	switch {
 	case p.Code == files.Missing:
@@ -78,7 +78,7 @@ func diagnoseConfigReadError(err error, pathSource string) output.Check {
 
 // summarizeConfigProblems reports the number of problems and the first few. A message with all of
 // them would be unreadable, and the config command prints the full list.
-func summarizeConfigProblems(all []config.Problem) output.Check {
+func summarizeConfigProblems(all []config.Problem) report.Check {
 	if len(all) == 1 {
 		return newFailure(reasonConfigInvalid, formatConfigProblem(all[0]), all[0].Fix)
 	}
@@ -106,7 +106,7 @@ func formatConfigProblem(p config.Problem) string {
 
 // checkConfigPermissions checks the owner and mode of the configuration file and of the directories
 // that contain the configuration, the CA bundle and the credentials.
-func checkConfigPermissions(_ context.Context, e *checkEnv) output.Check {
+func checkConfigPermissions(_ context.Context, e *checkEnv) report.Check {
 	if f := e.checkConfigFile(); f.Result != "" {
 		return f
 	}
@@ -117,7 +117,7 @@ func checkConfigPermissions(_ context.Context, e *checkEnv) output.Check {
 		return newWarning(reasonAsRoot,
 			"this command ran as root, which bypasses file permissions, so access for the provider's user was not checked", runAsProvider)
 	}
-	return output.Check{}
+	return report.Check{}
 }
 
 // isProviderLikelyNonRoot reports whether the provider probably runs unprivileged: there is no
@@ -137,10 +137,10 @@ func (e *checkEnv) isProviderLikelyNonRoot() bool {
 }
 
 // checkConfigFile checks the owner and mode of the configuration file.
-func (e *checkEnv) checkConfigFile() output.Check {
+func (e *checkEnv) checkConfigFile() report.Check {
 	inspection := config.Inspect(e.opts.ConfigPath, config.Getenv(e.opts.Getenv))
 	if inspection.FileErr == nil {
-		return output.Check{}
+		return report.Check{}
 	}
 	var readErr error
 	if inspection.ContentErr != nil {
@@ -198,17 +198,17 @@ func (e *checkEnv) trustedDirectories() []trustedDirectory {
 
 // checkTrustedDirectories checks whether other users could replace the files that the provider
 // reads. The serve command validates only the opened files, not their directories.
-func (e *checkEnv) checkTrustedDirectories() output.Check {
-	var findings []output.Check
+func (e *checkEnv) checkTrustedDirectories() report.Check {
+	var findings []report.Check
 	for _, d := range e.trustedDirectories() {
 		if f := checkTrustedDirectory(d); f.Result != "" {
 			findings = append(findings, f)
 		}
 	}
 	if len(findings) == 0 {
-		return output.Check{}
+		return report.Check{}
 	}
-	slices.SortStableFunc(findings, func(a, b output.Check) int { return severity(b) - severity(a) })
+	slices.SortStableFunc(findings, func(a, b report.Check) int { return b.Result.Severity() - a.Result.Severity() })
 	worst := findings[0]
 	for _, f := range findings[1:] {
 		worst.Message += "; " + f.Message
@@ -220,10 +220,10 @@ func (e *checkEnv) checkTrustedDirectories() output.Check {
 
 // checkTrustedDirectory checks one directory. If the directory is inaccessible, the checks of its
 // files report the error.
-func checkTrustedDirectory(d trustedDirectory) output.Check {
+func checkTrustedDirectory(d trustedDirectory) report.Check {
 	var st unix.Stat_t
 	if unix.Stat(d.path, &st) != nil {
-		return output.Check{}
+		return report.Check{}
 	}
 	subject := "the directory of " + joinWithAnd(d.files)
 	mode := st.Mode & 0o7777
@@ -234,11 +234,11 @@ func checkTrustedDirectory(d trustedDirectory) output.Check {
 			subject+" is owned by "+files.UserName(int(st.Uid))+", who is neither root nor the current user",
 			runAsProvider+"; if you already are, make root the owner of "+subject)
 	case mode&unix.S_ISVTX != 0: // The sticky bit prevents users from replacing each other's files.
-		return output.Check{}
+		return report.Check{}
 	case mode&unix.S_IWOTH != 0:
 		return newFailure(reasonDirectoryWritable, fmt.Sprintf("%s is world-writable (mode %04o)", subject, mode), chmod)
 	case mode&unix.S_IWGRP != 0 && st.Gid != 0:
 		return newWarning(reasonDirectoryWritable, fmt.Sprintf("%s is group-writable (mode %04o)", subject, mode), chmod)
 	}
-	return output.Check{}
+	return report.Check{}
 }

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/baokms/baokms/internal/provider/cli/output"
+	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/provider/config"
 	"github.com/baokms/baokms/internal/testutil/prereq"
 )
@@ -34,7 +34,7 @@ func TestMissingConfigNamesPathSource(t *testing.T) {
 // number.
 func TestUnknownFieldNamesAreRedacted(t *testing.T) {
 	const secretField = "hvsatokenInAWrongPlace"
-	checkDocument := func(text string) output.Check {
+	checkDocument := func(text string) report.Check {
 		t.Helper()
 		path := filepath.Join(t.TempDir(), "config.yaml")
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {

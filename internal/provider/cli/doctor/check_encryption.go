@@ -14,7 +14,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/baokms/baokms/internal/provider/cli/output"
+	"github.com/baokms/baokms/api/report"
 )
 
 // Reason codes of the EncryptionConfiguration checks.
@@ -73,7 +73,7 @@ func (c *encryptionConfig) providersFor(resource string) []encryptionProvider {
 // readEncryptionConfig reads the file at path, or standard input if path is "-". Standard input
 // lets a root shell pass a root-only file to an unprivileged command. On failure it returns nil and
 // a failed check.
-func readEncryptionConfig(path string) (*encryptionConfig, output.Check) {
+func readEncryptionConfig(path string) (*encryptionConfig, report.Check) {
 	in, err := openInput(path)
 	if err != nil {
 		return nil, diagnoseEncryptionConfigError(err)
@@ -89,7 +89,7 @@ func readEncryptionConfig(path string) (*encryptionConfig, output.Check) {
 			"pass the path from kube-apiserver's --encryption-provider-config flag; if this is that "+
 				"file, see the kube-apiserver log for the invalid line")
 	}
-	return c, output.Check{}
+	return c, report.Check{}
 }
 
 // openInput opens the file at path, or standard input if path is "-".
@@ -100,7 +100,7 @@ func openInput(path string) (io.ReadCloser, error) {
 	return os.Open(path)
 }
 
-func diagnoseEncryptionConfigError(err error) output.Check {
+func diagnoseEncryptionConfigError(err error) report.Check {
 	if errors.Is(err, fs.ErrPermission) {
 		return newFailure(reasonEncryptionUnreadable, "the EncryptionConfiguration cannot be read by "+currentUser(),
 			"redirect the file from a root shell: runuser -u openbao-kms -- bao-kms-provider doctor "+
@@ -118,7 +118,7 @@ const messageNotRequested = "not requested: pass --encryption-config"
 
 // checkEncryptionProvider checks that the API server would use this provider, in particular to
 // encrypt Secrets.
-func checkEncryptionProvider(_ context.Context, e *checkEnv) output.Check {
+func checkEncryptionProvider(_ context.Context, e *checkEnv) report.Check {
 	if e.opts.EncryptionConfig == "" {
 		return newSkip(messageNotRequested)
 	}
@@ -175,7 +175,7 @@ func isEndpointForSocket(endpoint, path string) bool {
 
 // checkEncryptionIdentity reports resources that may be stored unencrypted in etcd. A resource
 // whose only provider is identity is considered intentionally unencrypted, except for Secrets.
-func checkEncryptionIdentity(_ context.Context, e *checkEnv) output.Check {
+func checkEncryptionIdentity(_ context.Context, e *checkEnv) report.Check {
 	switch {
 	case e.opts.EncryptionConfig == "":
 		return newSkip(messageNotRequested)

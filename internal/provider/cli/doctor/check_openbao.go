@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/baokms/baokms/internal/provider/cli/output"
+	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/provider/config"
 	"github.com/baokms/baokms/internal/provider/fault"
 	"github.com/baokms/baokms/internal/provider/openbao"
@@ -34,7 +34,7 @@ const (
 )
 
 // checkReachable queries OpenBao's health endpoint. checkTLS and checkClock reuse the result.
-func checkReachable(ctx context.Context, e *checkEnv) output.Check {
+func checkReachable(ctx context.Context, e *checkEnv) report.Check {
 	if e.backend == nil {
 		return newSkipBlockedBy(openbaoTLS)
 	}
@@ -64,11 +64,11 @@ func checkReachable(ctx context.Context, e *checkEnv) output.Check {
 	case h.Standby:
 		return newPass("a standby node responded; it forwards requests to the active node")
 	}
-	return output.Check{}
+	return report.Check{}
 }
 
 // checkTLS reports problems with the CA bundle, the TLS handshake and certificate expiry.
-func checkTLS(_ context.Context, e *checkEnv) output.Check {
+func checkTLS(_ context.Context, e *checkEnv) report.Check {
 	switch {
 	case e.backend == nil:
 		return diagnoseFileError(reasonCAFile, fieldCA, e.config.OpenBao.CACertFile, e.backendErr)
@@ -77,7 +77,7 @@ func checkTLS(_ context.Context, e *checkEnv) output.Check {
 	case e.health == nil && !hasHTTPResponse(e.healthErr):
 		return newSkipBlockedBy(openbaoReachable)
 	case e.health == nil || e.health.CertificateExpiry.IsZero():
-		return output.Check{}
+		return report.Check{}
 	}
 	return checkCertificateExpiry(e.health, e.now())
 }
@@ -85,7 +85,7 @@ func checkTLS(_ context.Context, e *checkEnv) output.Check {
 // checkCertificateExpiry warns before the server certificate or its CA expires. The warning period
 // is at most one third of the lifetime, so that short-lived certificates do not cause a permanent
 // warning.
-func checkCertificateExpiry(h *openbao.Health, now time.Time) output.Check {
+func checkCertificateExpiry(h *openbao.Health, now time.Time) report.Check {
 	reason, subject := reasonCertificateExpiring, "OpenBao's certificate"
 	next := "renew OpenBao's certificate before it expires, using a CA in " + fieldCA
 	expiry, lifetime := h.CertificateExpiry, h.CertificateLifetime
@@ -104,7 +104,7 @@ func checkCertificateExpiry(h *openbao.Health, now time.Time) output.Check {
 }
 
 // checkClock compares the local clock with the Date header of OpenBao's health response.
-func checkClock(_ context.Context, e *checkEnv) output.Check {
+func checkClock(_ context.Context, e *checkEnv) report.Check {
 	switch {
 	case e.backend == nil || fault.CauseOf(e.healthErr) == fault.TLSFailed:
 		return newSkipBlockedBy(openbaoTLS)
@@ -123,7 +123,7 @@ func checkClock(_ context.Context, e *checkEnv) output.Check {
 		direction, offset = "behind", -ahead
 	}
 	if offset-uncertainty <= min(limit, skewWarning) {
-		return output.Check{}
+		return report.Check{}
 	}
 	message := fmt.Sprintf("this host's clock is about %s %s OpenBao's", formatDuration(offset), direction)
 	const next = "compare both clocks with a trusted time source and synchronize the incorrect one (timedatectl, chronyc tracking)"
@@ -153,7 +153,7 @@ func hasHTTPResponse(err error) bool {
 
 // diagnoseFileError returns a failed check for a rejected file, identified by its configuration
 // field.
-func diagnoseFileError(reason, field, path string, err error) output.Check {
+func diagnoseFileError(reason, field, path string, err error) report.Check {
 	p := problem.FromError(err)
 	message, next := p.Message(), p.NextStep
 	switch owner, foreign := findForeignOwner(path); {

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/provider/backend"
-	"github.com/baokms/baokms/internal/provider/cli/output"
 	"github.com/baokms/baokms/internal/provider/config"
 	"github.com/baokms/baokms/internal/provider/fault"
 	"github.com/baokms/baokms/internal/provider/openbao"
@@ -57,18 +57,18 @@ func TestClockSkewThresholds(t *testing.T) {
 		method   string
 		leeway   time.Duration
 		offset   time.Duration // skew in excess of the Date header's resolution
-		want     output.Result
+		want     report.Result
 		wantText string
 	}{
-		{"jwt, at the warning threshold", config.MethodJWT, 30 * time.Second, 5 * time.Second, output.Pass, ""},
+		{"jwt, at the warning threshold", config.MethodJWT, 30 * time.Second, 5 * time.Second, report.Pass, ""},
 		{"jwt, above the warning threshold", config.MethodJWT, 30 * time.Second,
-			5*time.Second + time.Millisecond, output.Warn, "6s ahead of"},
-		{"jwt, at the leeway", config.MethodJWT, 30 * time.Second, 30 * time.Second, output.Warn, ""},
+			5*time.Second + time.Millisecond, report.Warn, "6s ahead of"},
+		{"jwt, at the leeway", config.MethodJWT, 30 * time.Second, 30 * time.Second, report.Warn, ""},
 		{"jwt, above the leeway", config.MethodJWT, 30 * time.Second,
-			30*time.Second + time.Millisecond, output.Fail, "auth.jwt.clockSkewLeeway (30s)"},
-		{"jwt without leeway", config.MethodJWT, 0, time.Millisecond, output.Fail, "auth.jwt.clockSkewLeeway (0s)"},
-		{"cert, at the limit", config.MethodCert, 0, 30 * time.Second, output.Warn, ""},
-		{"cert, above the limit", config.MethodCert, 0, 31 * time.Second, output.Fail, "(30s)"},
+			30*time.Second + time.Millisecond, report.Fail, "auth.jwt.clockSkewLeeway (30s)"},
+		{"jwt without leeway", config.MethodJWT, 0, time.Millisecond, report.Fail, "auth.jwt.clockSkewLeeway (0s)"},
+		{"cert, at the limit", config.MethodCert, 0, 30 * time.Second, report.Warn, ""},
+		{"cert, above the limit", config.MethodCert, 0, 31 * time.Second, report.Fail, "(30s)"},
 	} {
 		for _, behind := range []bool{false, true} {
 			e := newJWTEnv()
@@ -88,9 +88,9 @@ func TestClockSkewThresholds(t *testing.T) {
 	}
 }
 
-func resultOf(f output.Check) output.Result {
+func resultOf(f report.Check) report.Result {
 	if f.Result == "" {
-		return output.Pass
+		return report.Pass
 	}
 	return f.Result
 }
@@ -132,13 +132,13 @@ func TestTLSAndClockAfterHealthError(t *testing.T) {
 	redirect := fault.New(fault.Unavailable, "read health", "unexpected redirect", "set openbao.address")
 	redirect.HTTPStatus = 307
 	broken := fault.New(fault.ConnectionFailed, "read health", "connection reset", "check the network")
-	for err, want := range map[*fault.Error]output.Result{redirect: output.Pass, broken: output.Skip} {
+	for err, want := range map[*fault.Error]report.Result{redirect: report.Pass, broken: report.Skip} {
 		e := newJWTEnv()
 		e.healthErr = err
 		if f := checkTLS(t.Context(), e); resultOf(f) != want {
 			t.Errorf("%v: openbao.tls is %s, want %s", err, resultOf(f), want)
 		}
-		if f := checkClock(t.Context(), e); resultOf(f) != output.Skip ||
+		if f := checkClock(t.Context(), e); resultOf(f) != report.Skip ||
 			len(f.SkippedBecause) != 1 || f.SkippedBecause[0] != openbaoReachable {
 			t.Errorf("%v: clock.skew = %+v, want it blocked by openbao.reachable", err, f)
 		}
@@ -164,7 +164,7 @@ func TestDescribeFault(t *testing.T) {
 			t.Errorf("%v: %q and %q, want %q and %q", c.err, message, next, c.message, c.next)
 		}
 	}
-	if f := failFromFault(login); f.Reason != "auth_failed" || f.Result != output.Fail {
+	if f := failFromFault(login); f.Reason != "auth_failed" || f.Result != report.Fail {
 		t.Errorf("failFromFault() = %+v, want a failure with reason auth_failed", f)
 	}
 }
@@ -184,11 +184,11 @@ func TestUnusableCAFileBlocksOpenBaoChecks(t *testing.T) {
 		e.config.OpenBao.CACertFile = "/secret/place/ca"
 		f := checkTLS(t.Context(), e)
 		if want := newFailure(c.reason, c.message, c.next); f.Reason != want.Reason ||
-			f.Message != want.Message || f.NextStep != want.NextStep || f.Result != output.Fail {
+			f.Message != want.Message || f.NextStep != want.NextStep || f.Result != report.Fail {
 			t.Errorf("%v: %+v, want %+v", c.err, f, want)
 		}
-		for _, check := range []func(context.Context, *checkEnv) output.Check{checkReachable, checkClock} {
-			if f := check(t.Context(), e); f.Result != output.Skip || len(f.SkippedBecause) != 1 || f.SkippedBecause[0] != openbaoTLS {
+		for _, check := range []func(context.Context, *checkEnv) report.Check{checkReachable, checkClock} {
+			if f := check(t.Context(), e); f.Result != report.Skip || len(f.SkippedBecause) != 1 || f.SkippedBecause[0] != openbaoTLS {
 				t.Errorf("%v: dependent check = %+v, want it blocked by openbao.tls", c.err, f)
 			}
 		}

@@ -10,8 +10,8 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/provider/auth"
-	"github.com/baokms/baokms/internal/provider/cli/output"
 )
 
 const (
@@ -45,7 +45,7 @@ func (p *staticPod) findMountPath(path string) string {
 
 // checkPodVolumes checks that the static pod mounts every path in the configuration. A file that
 // exists on the node is not necessarily visible in the pod.
-func checkPodVolumes(_ context.Context, e *checkEnv) output.Check {
+func checkPodVolumes(_ context.Context, e *checkEnv) report.Check {
 	manifest, err := os.ReadFile(filepath.Join(e.opts.ManifestDir, e.config.Instance().ManifestName()))
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -78,7 +78,7 @@ func checkPodVolumes(_ context.Context, e *checkEnv) output.Check {
 	}
 	switch {
 	case missing == nil && singleFiles == nil:
-		return output.Check{}
+		return report.Check{}
 	case missing == nil:
 		return newWarning(reasonSingleFileVolume,
 			"the static pod uses a single-file mount for "+joinWithAnd(singleFiles)+", so the provider does not see a replaced file",

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/policy"
-	"github.com/baokms/baokms/internal/provider/cli/output"
 	"github.com/baokms/baokms/internal/provider/config"
 )
 
@@ -104,7 +104,7 @@ func listExcessAuthPermissions(a config.Auth) []excessPermission {
 
 // checkPolicy compares the token's capabilities with the least-privilege policy. Missing
 // capabilities are a failure, and excess capabilities are a warning.
-func checkPolicy(ctx context.Context, e *checkEnv) output.Check {
+func checkPolicy(ctx context.Context, e *checkEnv) report.Check {
 	required, unnecessary := policy.Rules(e.config.Transit.MountPath, e.config.Transit.KeyName), listExcessPermissions(e.config)
 	var paths []string
 	for _, r := range required {
@@ -131,7 +131,7 @@ func checkPolicy(ctx context.Context, e *checkEnv) output.Check {
 	}
 	e.deniedOps = findDeniedOperations(capabilities, required)
 	f := evaluatePolicy(e.deniedOps, findExcessActions(capabilities, required, unnecessary))
-	if f.Result != output.Pass || !e.backend.Session.Granted().DefaultPolicy {
+	if f.Result != report.Pass || !e.backend.Session.Granted().DefaultPolicy {
 		return f
 	}
 	return newWarning(reasonPolicyDefault,
@@ -180,7 +180,7 @@ func findExcessActions(capabilities map[string][]string, required []policy.Rule,
 }
 
 // evaluatePolicy builds the auth.policy result from the denied operations and the excess actions.
-func evaluatePolicy(missing []policy.Operation, excess []string) output.Check {
+func evaluatePolicy(missing []policy.Operation, excess []string) report.Check {
 	if len(excess) > maxReportedExcess {
 		excess = append(slices.Clone(excess[:maxReportedExcess]), fmt.Sprintf("%d more", len(excess)-maxReportedExcess))
 	}

@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/baokms/baokms/internal/provider/cli/output"
+	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/provider/problem"
 	"github.com/baokms/baokms/internal/provider/registry"
 	"github.com/baokms/baokms/internal/provider/status"
@@ -68,7 +68,7 @@ func sleepContext(ctx context.Context, d time.Duration) {
 }
 
 // checkState validates the state file and checks that it belongs to this configuration.
-func checkState(ctx context.Context, e *checkEnv) output.Check {
+func checkState(ctx context.Context, e *checkEnv) report.Check {
 	if e.config.State.InMemory() {
 		return e.checkInMemoryState()
 	}
@@ -84,8 +84,8 @@ func checkState(ctx context.Context, e *checkEnv) output.Check {
 
 // orLockFileError replaces a pass or warning with a failure if the provider would reject the lock
 // file on its next start.
-func orLockFileError(f output.Check, s *stateFiles) output.Check {
-	if s.LockErr == nil || f.Result == output.Fail || f.Result == output.Skip {
+func orLockFileError(f report.Check, s *stateFiles) report.Check {
+	if s.LockErr == nil || f.Result == report.Fail || f.Result == report.Skip {
 		return f
 	}
 	f = failFromProblem(reasonLockFile, s.LockErr)
@@ -118,7 +118,7 @@ func (e *checkEnv) detectState() statePresence {
 
 // checkSavedRegistry records the registry from the state file for later checks and validates it
 // against the configuration.
-func (e *checkEnv) checkSavedRegistry(s *stateFiles) output.Check {
+func (e *checkEnv) checkSavedRegistry(s *stateFiles) report.Check {
 	e.registry, e.interrupted = s.Registry, s.Interrupted
 	if s.Registry.Fingerprint() != e.config.Fingerprint() {
 		return newFailure(reasonOtherConfig, "the state file belongs to another configuration: the fingerprints differ",
@@ -138,7 +138,7 @@ func (e *checkEnv) checkSavedRegistry(s *stateFiles) output.Check {
 
 // checkFirstStart checks that a node without state could create it on the provider's first start.
 // dirErr is non-nil if the state directory does not exist.
-func (e *checkEnv) checkFirstStart(dirErr error) output.Check {
+func (e *checkEnv) checkFirstStart(dirErr error) report.Check {
 	if e.key == nil {
 		return newSkipBlockedBy(transitKey)
 	}
@@ -167,7 +167,7 @@ func (e *checkEnv) checkFirstStart(dirErr error) output.Check {
 
 // checkInMemoryState checks a node with state.mode memory. The running provider's registry is not
 // available, so it evaluates the registry that the next start would build.
-func (e *checkEnv) checkInMemoryState() output.Check {
+func (e *checkEnv) checkInMemoryState() report.Check {
 	if e.key == nil {
 		return newSkipBlockedBy(transitKey)
 	}
@@ -187,7 +187,7 @@ func (e *checkEnv) checkInMemoryState() output.Check {
 }
 
 // simulateBootstrap builds, in memory, the registry that a provider without state would create.
-func (e *checkEnv) simulateBootstrap() output.Check {
+func (e *checkEnv) simulateBootstrap() report.Check {
 	md := e.metadata
 	if e.health != nil && !e.health.Date.IsZero() {
 		md.ServerTimeUnix = e.health.Date.Unix()
@@ -198,7 +198,7 @@ func (e *checkEnv) simulateBootstrap() output.Check {
 		return failFromProblem(p.Code, p)
 	}
 	e.registry, e.simulated = r, true
-	return output.Check{}
+	return report.Check{}
 }
 
 const readOnlyAdvice = "ensure that the file system is mounted read-write and that the directory of state.path has mode 0700"
@@ -213,7 +213,7 @@ func isStateDirMissing(err error) bool {
 }
 
 // checkCheckpoint validates the checkpoint and its consistency with the state file.
-func checkCheckpoint(ctx context.Context, e *checkEnv) output.Check {
+func checkCheckpoint(ctx context.Context, e *checkEnv) report.Check {
 	if e.config.State.InMemory() {
 		return newPass("no checkpoint is used with state.mode memory")
 	}
@@ -235,11 +235,11 @@ func checkCheckpoint(ctx context.Context, e *checkEnv) output.Check {
 		return newPass("the checkpoint is one generation behind the state file: a save is in progress, or was " +
 			"interrupted and will be completed on the provider's next start")
 	}
-	return output.Check{}
+	return report.Check{}
 }
 
 // checkMetadata validates the registry against the key metadata, as a metadata probe does.
-func checkMetadata(ctx context.Context, e *checkEnv) output.Check {
+func checkMetadata(ctx context.Context, e *checkEnv) report.Check {
 	r := e.registry
 	err := r.Validate(e.metadata, e.config.Rules())
 	if err != nil && !e.simulated {
@@ -266,7 +266,7 @@ func checkMetadata(ctx context.Context, e *checkEnv) output.Check {
 		return newPass(fmt.Sprintf("OpenBao's latest version is %d; this node has observed up to version %d and will record "+
 			"newer versions at the next metadata probe", e.metadata.Latest, newest))
 	}
-	return output.Check{}
+	return report.Check{}
 }
 
 // asRegistryProblem extracts the reason why a registry transition rejected the metadata. Any other
@@ -280,7 +280,7 @@ func asRegistryProblem(err error) *problem.Error {
 
 // diagnoseRereadError reports a metadata mismatch that could not be confirmed because the second
 // read failed.
-func (e *checkEnv) diagnoseRereadError(err error) output.Check {
+func (e *checkEnv) diagnoseRereadError(err error) report.Check {
 	f := e.diagnoseKeyReadError(err)
 	f.Message = "the registry does not match the key metadata, which may be stale, and rereading the metadata failed: " + f.Message
 	return f
@@ -308,7 +308,7 @@ func suggestRetirement(r *registry.Registry, md registry.Metadata, cause *proble
 
 // checkKeyIDs recomputes every key_id from the configuration, using both the recorded creation time
 // and the creation time in OpenBao.
-func checkKeyIDs(_ context.Context, e *checkEnv) output.Check {
+func checkKeyIDs(_ context.Context, e *checkEnv) report.Check {
 	scope := e.config.Scope()
 	var localMismatches, remoteMismatches []int
 	for _, entry := range e.registry.Entries() {
@@ -335,7 +335,7 @@ func checkKeyIDs(_ context.Context, e *checkEnv) output.Check {
 	case e.key == nil:
 		return newPass("checked against local state only: the creation times were not read from OpenBao")
 	}
-	return output.Check{}
+	return report.Check{}
 }
 
 // reasonKeyIDDiffers means that a recorded key_id does not match the derived key_id.

@@ -12,8 +12,8 @@ import (
 	"google.golang.org/grpc/codes"
 	grpcstatus "google.golang.org/grpc/status"
 
+	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/identity"
-	"github.com/baokms/baokms/internal/provider/cli/output"
 	"github.com/baokms/baokms/internal/provider/kms"
 	"github.com/baokms/baokms/internal/provider/registry"
 	"github.com/baokms/baokms/internal/provider/status"
@@ -42,7 +42,7 @@ const (
 )
 
 // checkSocketKMS calls Status on the provider's socket, as the API server does.
-func checkSocketKMS(ctx context.Context, e *checkEnv) output.Check {
+func checkSocketKMS(ctx context.Context, e *checkEnv) report.Check {
 	path := e.config.Server.SocketPath
 	if info, err := os.Lstat(path); err == nil && info.Mode().Type() != fs.ModeSocket {
 		return newSkipBlockedBy(socketPath)
@@ -71,7 +71,7 @@ const (
 
 // diagnoseNotRunning returns the result when no provider is listening. This is not a failure before
 // the first start, or for verify-rotation, which reports it separately.
-func (e *checkEnv) diagnoseNotRunning(detail string) output.Check {
+func (e *checkEnv) diagnoseNotRunning(detail string) report.Check {
 	message := "no provider is listening on server.socketPath (" + detail + "): the provider is stopped or still starting"
 	if !e.requireProvider {
 		return newSkip(message)
@@ -108,7 +108,7 @@ func fetchStatus(ctx context.Context, path string) (*providerStatus, error) {
 }
 
 // diagnoseStatusError converts an error from fetchStatus into a check result.
-func (e *checkEnv) diagnoseStatusError(err error) output.Check {
+func (e *checkEnv) diagnoseStatusError(err error) report.Check {
 	if _, unreachable := errors.AsType[*kms.UnreachableError](err); unreachable {
 		switch {
 		case errors.Is(err, unix.ENOENT), errors.Is(err, unix.ENOTDIR):
@@ -141,7 +141,7 @@ func (e *checkEnv) diagnoseStatusError(err error) output.Check {
 
 // diagnoseUnhealthy converts a healthz value into a failed check. Unknown values are not echoed,
 // because they may come from another program.
-func diagnoseUnhealthy(healthz string) output.Check {
+func diagnoseUnhealthy(healthz string) report.Check {
 	reason := status.Reason(healthz)
 	p := status.Problem(reason, "")
 	if !status.IsKnownReason(reason) {
@@ -153,7 +153,7 @@ func diagnoseUnhealthy(healthz string) output.Check {
 
 // checkConsistency compares the key_id from Status with the state file. A promotion may be in
 // progress, so it polls both for up to settleTimeout before reporting a mismatch.
-func checkConsistency(ctx context.Context, e *checkEnv) output.Check {
+func checkConsistency(ctx context.Context, e *checkEnv) report.Check {
 	if e.config.State.InMemory() {
 		return e.checkInMemoryConsistency()
 	}
@@ -163,7 +163,7 @@ func checkConsistency(ctx context.Context, e *checkEnv) output.Check {
 	}
 	for deadline := time.Now().Add(settleTimeout); ; sleepContext(ctx, retryDelay) {
 		if r != nil && current.healthz == healthzOK && current.keyID == r.Active().KeyID {
-			return output.Check{}
+			return report.Check{}
 		}
 		if time.Now().After(deadline) || ctx.Err() != nil {
 			return diagnoseInconsistency(current, r)
@@ -180,7 +180,7 @@ func checkConsistency(ctx context.Context, e *checkEnv) output.Check {
 // checkInMemoryConsistency checks that a provider with in-memory state serves a version of the
 // configured Transit key. During a rotation, that version may be older or newer than the one that a
 // restart would activate.
-func (e *checkEnv) checkInMemoryConsistency() output.Check {
+func (e *checkEnv) checkInMemoryConsistency() report.Check {
 	served := e.servedEntry()
 	if served == nil {
 		return newFailure(reasonStatusInconsistent,
@@ -202,7 +202,7 @@ func (e *checkEnv) servedEntry() *registry.Entry {
 }
 
 // diagnoseInconsistency describes the mismatch between Status and the state file.
-func diagnoseInconsistency(current *providerStatus, r *registry.Registry) output.Check {
+func diagnoseInconsistency(current *providerStatus, r *registry.Registry) report.Check {
 	const next = "verify that the provider was started with this configuration file; keep both state files, and restart it"
 	if r == nil {
 		return newFailure(reasonStatusInconsistent, "a provider serves a key, but there is no usable state file at state.path",

@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/baokms/baokms/internal/provider/cli/output"
+	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/provider/config"
 	"github.com/baokms/baokms/internal/provider/files"
 	"github.com/baokms/baokms/internal/provider/problem"
@@ -29,9 +29,9 @@ const (
 
 // checkSocketPath checks the paths and permissions of the KMS and report sockets without binding
 // them.
-func checkSocketPath(_ context.Context, e *checkEnv) output.Check {
+func checkSocketPath(_ context.Context, e *checkEnv) report.Check {
 	s := e.config.Server
-	worst := output.Check{}
+	worst := report.Check{}
 	for _, socket := range []struct {
 		field, path string
 		groupField  string
@@ -46,14 +46,14 @@ func checkSocketPath(_ context.Context, e *checkEnv) output.Check {
 		}
 		mode, gid := s.SocketMode.OwnerOnly(), os.Getegid()
 		if socket.group != "" {
-			var groupFailure *output.Check
+			var groupFailure *report.Check
 			if gid, groupFailure = resolveSocketGroup(socket.groupField, socket.group); groupFailure != nil {
 				return *groupFailure
 			}
 			mode = s.SocketMode
 		}
 		f := checkSocketFile(socket.field, socket.path, gid, mode.FileMode())
-		if severity(f) < severity(output.Check{Result: output.Warn}) && isDirClosedToGroup(gid, socket.path) {
+		if f.Result.Severity() < report.Warn.Severity() && isDirClosedToGroup(gid, socket.path) {
 			f = newWarning(reasonSocketDirClosed,
 				fmt.Sprintf("the group in %s cannot access the directory of %s: %s that does not run as root cannot reach the socket",
 					socket.groupField, socket.field, socket.client),
@@ -61,11 +61,11 @@ func checkSocketPath(_ context.Context, e *checkEnv) output.Check {
 					"/etc/tmpfiles.d/openbao-kms.conf for the next boot; if all clients run as root, set "+
 					socket.groupField+" to the provider's own group instead")
 		}
-		if severity(f) > severity(worst) || worst.Message == "" {
+		if f.Result.Severity() > worst.Result.Severity() || worst.Message == "" {
 			worst = f
 		}
 	}
-	if severity(worst) < severity(output.Check{Result: output.Warn}) && hasSharedSocketGroup(s) {
+	if worst.Result.Severity() < report.Warn.Severity() && hasSharedSocketGroup(s) {
 		return newWarning(reasonSocketShared,
 			"server.reportSocketGroup is the same as server.socketGroup, so readers of the node report can also call Decrypt",
 			"create a separate group for report readers, add the provider's user to it, set "+
@@ -99,14 +99,9 @@ func isDirClosedToGroup(gid int, path string) bool {
 	return st.Mode&unix.S_IXOTH == 0
 }
 
-// severity ranks check results. A higher value is worse.
-func severity(f output.Check) int {
-	return slices.Index([]string{"", "skip", "pass", "warn", "fail"}, string(f.Result))
-}
-
 // resolveSocketGroup resolves a group and verifies that the current user can assign it to a socket.
 // It returns a failed check otherwise.
-func resolveSocketGroup(field string, group config.Group) (gid int, groupFailure *output.Check) {
+func resolveSocketGroup(field string, group config.Group) (gid int, groupFailure *report.Check) {
 	gid, err := group.GID(field)
 	if err != nil {
 		text, next := field+" cannot be resolved on this node", "make the group database readable, or use a numeric group ID"
@@ -130,7 +125,7 @@ func resolveSocketGroup(field string, group config.Group) (gid int, groupFailure
 }
 
 // checkSocketFile checks the path of one socket and, if it is in use, its mode and group.
-func checkSocketFile(field, path string, gid int, wantMode fs.FileMode) output.Check {
+func checkSocketFile(field, path string, gid int, wantMode fs.FileMode) report.Check {
 	socket, err := files.CheckSocket(path)
 	if err != nil {
 		return diagnoseSocketPathError(field, path, err)
@@ -146,11 +141,11 @@ func checkSocketFile(field, path string, gid int, wantMode fs.FileMode) output.C
 				"restart the provider to re-create the socket with the configured permissions")
 		}
 	}
-	return output.Check{}
+	return report.Check{}
 }
 
 // diagnoseSocketPathError converts an error from files.CheckSocket into a check result.
-func diagnoseSocketPathError(field, path string, err error) output.Check {
+func diagnoseSocketPathError(field, path string, err error) report.Check {
 	p := problem.FromError(err)
 	if p.Code == files.Missing {
 		return newWarning(reasonNoSocketDir, "the directory of "+field+" does not exist",

@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"testing"
 
-	"github.com/baokms/baokms/internal/provider/cli/output"
+	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/provider/config"
 	"github.com/baokms/baokms/internal/testutil/prereq"
 )
@@ -81,7 +81,7 @@ func TestSocketDirectoryGroupAccessAsRoot(t *testing.T) {
 		e.config = config.Default()
 		e.config.Server.SocketPath, e.config.Server.SocketGroup = filepath.Join(dir, "kms.sock"), config.Group(strconv.Itoa(c.group))
 		c.want.assert(t, c.name, checkSocketPath(t.Context(), e))
-		if c.want.result == output.Warn {
+		if c.want.result == report.Warn {
 			e.config.Server.ReportSocketPath, e.config.Server.SocketPath = e.config.Server.SocketPath,
 				filepath.Join(createPublicSocketDir(t), "kms.sock")
 			e.config.Server.ReportSocketGroup = e.config.Server.SocketGroup

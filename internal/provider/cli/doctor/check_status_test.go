@@ -17,8 +17,8 @@ import (
 	grpcstatus "google.golang.org/grpc/status"
 	kmsapi "k8s.io/kms/apis/v2"
 
+	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/identity"
-	"github.com/baokms/baokms/internal/provider/cli/output"
 	"github.com/baokms/baokms/internal/provider/config"
 	"github.com/baokms/baokms/internal/provider/kms"
 	"github.com/baokms/baokms/internal/provider/registry"
@@ -81,7 +81,7 @@ func TestPermissionErrorsForWrongUserAsRoot(t *testing.T) {
 		t.Fatal(err)
 	}
 	e := newCheckEnv(Options{ConfigPath: secret, EncryptionConfig: secret, Getenv: func(string) string { return "" }})
-	var valid, permissions, encrypted, denied, path, group output.Check
+	var valid, permissions, encrypted, denied, path, group report.Check
 	runUnprivileged(t, func() {
 		valid, permissions = checkConfigValid(t.Context(), e), checkConfigPermissions(t.Context(), e)
 		e.config = config.Default()

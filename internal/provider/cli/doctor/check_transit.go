@@ -8,8 +8,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/policy"
-	"github.com/baokms/baokms/internal/provider/cli/output"
 	"github.com/baokms/baokms/internal/provider/config"
 	"github.com/baokms/baokms/internal/provider/fault"
 	"github.com/baokms/baokms/internal/provider/openbao"
@@ -23,7 +23,7 @@ const reasonEndpointUnverified = "endpoint_unverified"
 
 // checkKey reads the key metadata. It is skipped if auth.policy already reported that the read is
 // denied, because the request would only trigger another login.
-func checkKey(ctx context.Context, e *checkEnv) output.Check {
+func checkKey(ctx context.Context, e *checkEnv) report.Check {
 	if e.isDenied(policy.ReadMetadata) {
 		return newSkipBlockedBy(authPolicy)
 	}
@@ -42,7 +42,7 @@ func (e *checkEnv) setKey(k transit.Key) {
 
 // diagnoseKeyReadError converts a metadata read error into a failed check. If the key is missing
 // and may have encrypted data, the remedy never suggests creating a key.
-func (e *checkEnv) diagnoseKeyReadError(err error) output.Check {
+func (e *checkEnv) diagnoseKeyReadError(err error) report.Check {
 	f := failFromFault(err)
 	switch {
 	case fault.CauseOf(err) == fault.KeyUnverified:
@@ -81,7 +81,7 @@ func (e *checkEnv) chooseRemedy(v transit.ProfileViolation) string {
 }
 
 // checkProfile validates the key's settings. It also warns about migration.allowExportableKey.
-func checkProfile(_ context.Context, e *checkEnv) output.Check {
+func checkProfile(_ context.Context, e *checkEnv) report.Check {
 	var findings, steps []string
 	byFix := map[string][]string{}
 	for _, v := range e.key.BlockingViolations(e.config.Migration.AllowExportableKey) {
@@ -99,10 +99,10 @@ func checkProfile(_ context.Context, e *checkEnv) output.Check {
 	switch len(steps) {
 	case 0:
 		if period := e.key.AutoRotatePeriod; period != 0 {
-			return output.Check{Message: fmt.Sprintf("OpenBao rotates the key every %s; each new version needs an OpenBao backup "+
+			return report.Check{Message: fmt.Sprintf("OpenBao rotates the key every %s; each new version needs an OpenBao backup "+
 				"before rotation.activationDelay ends", config.Duration(period))}
 		}
-		return output.Check{}
+		return report.Check{}
 	case 1:
 		return newFailure(string(status.ProfileInvalid), strings.Join(findings, "; "), steps[0])
 	}
@@ -113,7 +113,7 @@ func checkProfile(_ context.Context, e *checkEnv) output.Check {
 }
 
 // checkUpsert checks that encrypt requests cannot create keys on the mount.
-func checkUpsert(ctx context.Context, e *checkEnv) output.Check {
+func checkUpsert(ctx context.Context, e *checkEnv) report.Check {
 	if e.isDenied(policy.ReadUpsert) {
 		return newSkipBlockedBy(authPolicy)
 	}
@@ -136,7 +136,7 @@ func checkUpsert(ctx context.Context, e *checkEnv) output.Check {
 			"the Transit mount allows encrypt requests to create keys, so an incorrect key name would create a new key",
 			"set disable_upsert to true in the mount's key configuration (config/keys of the mount)")
 	}
-	return output.Check{}
+	return report.Check{}
 }
 
 // roundTripFields are the profile fields whose violation makes a round trip impossible.
@@ -144,7 +144,7 @@ var roundTripFields = []string{"type", "derived", "convergent_encryption", "soft
 
 // checkRoundTrip encrypts and decrypts with the active version. On a node without state, it uses
 // the version that the first start would activate.
-func checkRoundTrip(ctx context.Context, e *checkEnv) output.Check {
+func checkRoundTrip(ctx context.Context, e *checkEnv) report.Check {
 	active := e.registry.Active()
 	v := active.TransitVersion
 	switch {
@@ -183,7 +183,7 @@ func checkRoundTrip(ctx context.Context, e *checkEnv) output.Check {
 
 // compareEndpoints asks every address to decrypt the canary, and passes with message if none
 // refuses. openbao.reachable reports the addresses that are unavailable.
-func (e *checkEnv) compareEndpoints(ctx context.Context, message string) output.Check {
+func (e *checkEnv) compareEndpoints(ctx context.Context, message string) report.Check {
 	var findings []string
 	for server, err := range e.backend.Transit.VerifyAll(ctx) {
 		switch fault.CauseOf(err) {

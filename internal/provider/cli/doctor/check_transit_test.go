@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/policy"
-	"github.com/baokms/baokms/internal/provider/cli/output"
 	"github.com/baokms/baokms/internal/provider/fault"
 	"github.com/baokms/baokms/internal/provider/openbao"
 	"github.com/baokms/baokms/internal/provider/transit"
@@ -87,8 +87,8 @@ func TestRemediesProtectEncryptedData(t *testing.T) {
 	errNoMount.Err = openbao.ErrNoMount
 	exportable, wrongType, softDeleted := validKey(), validKey(), validKey()
 	exportable.Exportable, wrongType.Type, softDeleted.SoftDeleted = true, "ed25519", true
-	profileCheck := func(k transit.Key) func(*checkEnv) output.Check {
-		return func(e *checkEnv) output.Check {
+	profileCheck := func(k transit.Key) func(*checkEnv) report.Check {
+		return func(e *checkEnv) report.Check {
 			e.key = &k
 			return checkProfile(t.Context(), e)
 		}
@@ -96,7 +96,7 @@ func TestRemediesProtectEncryptedData(t *testing.T) {
 	var golden strings.Builder
 	for _, c := range []struct {
 		name          string
-		run           func(*checkEnv) output.Check
+		run           func(*checkEnv) report.Check
 		reason        string
 		initialRemedy string // expected on a node without state
 		safeWithData  bool   // whether initialRemedy also applies to a node with state
@@ -104,9 +104,9 @@ func TestRemediesProtectEncryptedData(t *testing.T) {
 		{"exportable", profileCheck(exportable), "profile_invalid", exportable.CheckProfile()[0].Fix, false},
 		{"wrong type", profileCheck(wrongType), "profile_invalid", wrongType.CheckProfile()[0].Fix, false},
 		{"soft-deleted", profileCheck(softDeleted), "profile_invalid", softDeleted.CheckProfile()[0].Fix, true},
-		{"missing key", func(e *checkEnv) output.Check { return e.diagnoseKeyReadError(errNoKey) },
+		{"missing key", func(e *checkEnv) report.Check { return e.diagnoseKeyReadError(errNoKey) },
 			"transit_key_missing", createKey, false},
-		{"missing mount", func(e *checkEnv) output.Check { return e.diagnoseKeyReadError(errNoMount) },
+		{"missing mount", func(e *checkEnv) report.Check { return e.diagnoseKeyReadError(errNoMount) },
 			"transit_key_missing", "enable", false},
 	} {
 		wantFail(c.reason, c.initialRemedy).assert(t, c.name+" without state", c.run(newStateEnv(t)))
@@ -129,7 +129,7 @@ func TestRemediesProtectEncryptedData(t *testing.T) {
 func TestDeniedOperationsAreNotAttempted(t *testing.T) {
 	for op, check := range map[policy.Operation]check{policy.ReadMetadata: {run: checkKey}, policy.ReadUpsert: {run: checkUpsert}} {
 		f := check.run(t.Context(), &checkEnv{deniedOps: []policy.Operation{op}})
-		if f.Result != output.Skip || len(f.SkippedBecause) != 1 || f.SkippedBecause[0] != authPolicy {
+		if f.Result != report.Skip || len(f.SkippedBecause) != 1 || f.SkippedBecause[0] != authPolicy {
 			t.Errorf("without permission to %s: got %+v, want it blocked by auth.policy", op, f)
 		}
 	}

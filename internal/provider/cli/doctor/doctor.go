@@ -148,10 +148,10 @@ const (
 	keyIDs             = report.CheckKeyIDDeterministic
 	statusConsistency  = report.CheckStatusConsistency
 	socketPath         = "socket.path"
-	socketKMS          = "socket.kms"
+	socketKMS          = report.CheckSocketKMS
 	encryptionKMS      = "encryptionconfig.provider"
 	encryptionIdentity = "encryptionconfig.identity"
-	apiServerUsage     = "apiserver.usage"
+	apiServerUsage     = report.CheckAPIServerUsage
 	apiServerWrites    = "apiserver.writes"
 	clockSkew          = "clock.skew"
 )
@@ -166,34 +166,34 @@ var allChecks = []string{
 
 // checkTable lists all checks in execution order. Each check follows its prerequisites.
 var checkTable = []check{
-	{configValid, output.Availability, nil, checkConfigValid},
-	{configPermissions, output.Safety, nil, checkConfigPermissions},
-	{podVolumes, output.Availability, []string{configValid}, checkPodVolumes},
+	{configValid, report.ImpactAvailability, nil, checkConfigValid},
+	{configPermissions, report.ImpactSafety, nil, checkConfigPermissions},
+	{podVolumes, report.ImpactAvailability, []string{configValid}, checkPodVolumes},
 
-	{openbaoReachable, output.Availability, []string{configValid}, checkReachable},
-	{openbaoTLS, output.Safety, []string{configValid}, checkTLS},
-	{clockSkew, output.Availability, []string{configValid}, checkClock},
-	{authMaterial, output.Availability, []string{configValid}, checkAuthMaterial},
-	{authLogin, output.Availability, []string{openbaoReachable, openbaoTLS, authMaterial}, checkLogin},
-	{authPolicy, output.Safety, []string{authLogin}, checkPolicy},
-	{transitKey, output.Availability, []string{authLogin}, checkKey},
-	{transitProfile, output.Safety, []string{transitKey}, checkProfile},
-	{transitUpsert, output.Safety, []string{authLogin}, checkUpsert},
+	{openbaoReachable, report.ImpactAvailability, []string{configValid}, checkReachable},
+	{openbaoTLS, report.ImpactSafety, []string{configValid}, checkTLS},
+	{clockSkew, report.ImpactAvailability, []string{configValid}, checkClock},
+	{authMaterial, report.ImpactAvailability, []string{configValid}, checkAuthMaterial},
+	{authLogin, report.ImpactAvailability, []string{openbaoReachable, openbaoTLS, authMaterial}, checkLogin},
+	{authPolicy, report.ImpactSafety, []string{authLogin}, checkPolicy},
+	{transitKey, report.ImpactAvailability, []string{authLogin}, checkKey},
+	{transitProfile, report.ImpactSafety, []string{transitKey}, checkProfile},
+	{transitUpsert, report.ImpactSafety, []string{authLogin}, checkUpsert},
 
-	{registryState, output.Safety, []string{configValid}, checkState},
-	{registryCheckpoint, output.Safety, []string{configValid}, checkCheckpoint},
-	{registryMetadata, output.Safety, []string{registryState, transitKey}, checkMetadata},
-	{keyIDs, output.Safety, []string{registryState}, checkKeyIDs},
+	{registryState, report.ImpactSafety, []string{configValid}, checkState},
+	{registryCheckpoint, report.ImpactSafety, []string{configValid}, checkCheckpoint},
+	{registryMetadata, report.ImpactSafety, []string{registryState, transitKey}, checkMetadata},
+	{keyIDs, report.ImpactSafety, []string{registryState}, checkKeyIDs},
 	// Encrypting while upsert is allowed could create a key (docs/design/overview.md, invariant 9).
-	{transitRoundTrip, output.Availability, []string{transitKey, transitUpsert, registryState}, checkRoundTrip},
+	{transitRoundTrip, report.ImpactAvailability, []string{transitKey, transitUpsert, registryState}, checkRoundTrip},
 
-	{socketPath, output.Safety, []string{configValid}, checkSocketPath},
-	{socketKMS, output.Availability, []string{configValid}, checkSocketKMS},
-	{statusConsistency, output.Safety, []string{registryState, socketKMS}, checkConsistency},
+	{socketPath, report.ImpactSafety, []string{configValid}, checkSocketPath},
+	{socketKMS, report.ImpactAvailability, []string{configValid}, checkSocketKMS},
+	{statusConsistency, report.ImpactSafety, []string{registryState, socketKMS}, checkConsistency},
 
-	{encryptionKMS, output.Availability, []string{configValid}, checkEncryptionProvider},
-	{encryptionIdentity, output.Safety, []string{configValid}, checkEncryptionIdentity},
+	{encryptionKMS, report.ImpactAvailability, []string{configValid}, checkEncryptionProvider},
+	{encryptionIdentity, report.ImpactSafety, []string{configValid}, checkEncryptionIdentity},
 
-	{apiServerUsage, output.Safety, []string{socketKMS}, checkAPIServerUsage},
-	{apiServerWrites, output.Safety, []string{socketKMS}, checkAPIServerWrites},
+	{apiServerUsage, report.ImpactSafety, []string{socketKMS}, checkAPIServerUsage},
+	{apiServerWrites, report.ImpactSafety, []string{socketKMS}, checkAPIServerWrites},
 }

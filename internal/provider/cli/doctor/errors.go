@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/baokms/baokms/internal/provider/cli/output"
+	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/provider/fault"
 	"github.com/baokms/baokms/internal/provider/files"
 )
@@ -23,7 +23,7 @@ const (
 
 // failFromFault converts a connection or OpenBao error into a failed check whose reason is the
 // error class.
-func failFromFault(err error) output.Check {
+func failFromFault(err error) report.Check {
 	message, next := describeFault(err)
 	return newFailure(string(fault.ClassOf(err)), message, next)
 }

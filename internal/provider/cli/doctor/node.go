@@ -7,7 +7,6 @@ import (
 	"strconv"
 
 	"github.com/baokms/baokms/api/report"
-	"github.com/baokms/baokms/internal/provider/cli/output"
 	"github.com/baokms/baokms/internal/provider/registry"
 )
 
@@ -21,7 +20,7 @@ var changeChecks = []string{
 // Node contains the inputs for planning a change to this node's registry.
 type Node struct {
 	Provider *report.Provider
-	Checks   []output.Check
+	Checks   []report.Check
 	// Registry is the content of the state file, or nil if no state exists yet. Registry and
 	// Metadata are valid only if no check failed.
 	Registry *registry.Registry
@@ -40,7 +39,7 @@ func InspectNode(ctx context.Context, o Options) *Node {
 	defer e.close()
 	n := &Node{Checks: runChecks(ctx, e, checkTable, changeChecks)}
 	for i := range n.Checks {
-		if c := &n.Checks[i]; c.ID == authLogin && c.Result == output.Pass {
+		if c := &n.Checks[i]; c.ID == authLogin && c.Result == report.Pass {
 			c.Message = "" // Omit the token TTL, which can vary between logins.
 		}
 	}

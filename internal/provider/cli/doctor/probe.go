@@ -27,8 +27,8 @@ func Probe(ctx context.Context, socket, keyID string) *output.Report {
 	e.config = config.Default()
 	e.config.Server.SocketPath = socket
 	checks := runChecks(ctx, e, []check{
-		{socketKMS, output.Availability, nil, probeStatus},
-		{socketRoundTrip, output.Availability, []string{socketKMS}, func(ctx context.Context, e *checkEnv) output.Check {
+		{socketKMS, report.ImpactAvailability, nil, probeStatus},
+		{socketRoundTrip, report.ImpactAvailability, []string{socketKMS}, func(ctx context.Context, e *checkEnv) report.Check {
 			return checkSocketRoundTrip(ctx, socket, cmp.Or(keyID, e.running.keyID))
 		}},
 	}, []string{socketKMS, socketRoundTrip})
@@ -36,16 +36,16 @@ func Probe(ctx context.Context, socket, keyID string) *output.Report {
 }
 
 // probeStatus is like checkSocketKMS, but fails if no provider is running.
-func probeStatus(ctx context.Context, e *checkEnv) output.Check {
+func probeStatus(ctx context.Context, e *checkEnv) report.Check {
 	c := checkSocketKMS(ctx, e)
-	if c.Result == output.Skip {
+	if c.Result == report.Skip {
 		return newFailure(reasonNotRunning, cmp.Or(c.Message, "the path is not a socket"), "run 'bao-kms-provider doctor'")
 	}
 	return c
 }
 
 // checkSocketRoundTrip encrypts and decrypts random data through the socket.
-func checkSocketRoundTrip(ctx context.Context, socket, keyID string) output.Check {
+func checkSocketRoundTrip(ctx context.Context, socket, keyID string) report.Check {
 	const uid, next = "bao-kms-provider-probe", "run 'bao-kms-provider doctor'"
 	client, err := kms.NewClient(socket)
 	if err != nil {
@@ -71,5 +71,5 @@ func checkSocketRoundTrip(ctx context.Context, socket, keyID string) output.Chec
 		return newFailure(reasonRoundTrip, "the decrypted data does not match the original plaintext",
 			"do not trust new ciphertext from this node, and "+next)
 	}
-	return output.Check{}
+	return report.Check{}
 }

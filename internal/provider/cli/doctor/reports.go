@@ -114,7 +114,7 @@ func sanitizeKeyType(k *transit.Key) string {
 const reasonMetadataReadFailed = "metadata_read_failed"
 
 // buildKeyReport builds the sections that describe the registry and the Transit key.
-func (e *checkEnv) buildKeyReport(checks []output.Check) *output.Report {
+func (e *checkEnv) buildKeyReport(checks []report.Check) *output.Report {
 	return &output.Report{
 		GeneratedAt: report.NewTime(e.now()),
 		Provider:    e.providerInfo(),
@@ -126,14 +126,14 @@ func (e *checkEnv) buildKeyReport(checks []output.Check) *output.Report {
 
 // failIfNotCompared prevents a report from passing if the local state was not compared with
 // OpenBao. It covers the case in which transit.key was skipped although no check failed.
-func (e *checkEnv) failIfNotCompared(checks []output.Check) []output.Check {
-	if e.hasMetadata() || output.WorstResult(checks) == output.Fail {
+func (e *checkEnv) failIfNotCompared(checks []report.Check) []report.Check {
+	if e.hasMetadata() || report.WorstResult(checks) == report.Fail {
 		return checks
 	}
 	checks = slices.Clone(checks)
 	for i, c := range checks {
 		if c.ID == transitKey {
-			c.Result, c.Reason = output.Fail, reasonMetadataReadFailed
+			c.Result, c.Reason = report.Fail, reasonMetadataReadFailed
 			c.Message = "the key metadata was not read, so the local state was not compared with OpenBao"
 			c.NextStep = "run 'bao-kms-provider doctor' to find the blocking check"
 			checks[i] = c
@@ -158,7 +158,7 @@ func VerifyRotation(ctx context.Context, o Options) *output.Report {
 }
 
 // buildVerificationReport builds the verify-rotation report. The caller must finalize it.
-func (e *checkEnv) buildVerificationReport(ctx context.Context, checks []output.Check) *output.Report {
+func (e *checkEnv) buildVerificationReport(ctx context.Context, checks []report.Check) *output.Report {
 	r := e.buildRotationReport(ctx, checks)
 	r.Checks = e.warnOnSkipped(r.Checks)
 	r.Confidence, r.Limitations = report.ConfidenceLimited, slices.Clone(report.Limitations)
@@ -167,18 +167,18 @@ func (e *checkEnv) buildVerificationReport(ctx context.Context, checks []output.
 }
 
 // warnOnSkipped converts skipped checks into warnings, unless a failed check already explains them.
-func (e *checkEnv) warnOnSkipped(checks []output.Check) []output.Check {
+func (e *checkEnv) warnOnSkipped(checks []report.Check) []report.Check {
 	checks = slices.Clone(checks)
-	if output.WorstResult(checks) == output.Fail {
+	if report.WorstResult(checks) == report.Fail {
 		for i, c := range checks {
-			if c.ID == statusConsistency && c.Result == output.Skip && e.running == nil {
+			if c.ID == statusConsistency && c.Result == report.Skip && e.running == nil {
 				checks[i].Message = "no provider responded, so the key_id that this node serves is unknown"
 			}
 		}
 		return checks
 	}
 	for i, c := range checks {
-		if c.Result != output.Skip {
+		if c.Result != report.Skip {
 			continue
 		}
 		message := "the check was not evaluated"
@@ -192,7 +192,7 @@ func (e *checkEnv) warnOnSkipped(checks []output.Check) []output.Check {
 		if c.ID == statusConsistency && e.running == nil {
 			message = "no provider is listening on server.socketPath, so the key_id that this node serves was not checked"
 		}
-		c.Result, c.Reason, c.Message, c.NextStep = output.Warn, reasonNotEvaluated, message, next
+		c.Result, c.Reason, c.Message, c.NextStep = report.Warn, reasonNotEvaluated, message, next
 		checks[i] = c
 	}
 	return checks
@@ -200,7 +200,7 @@ func (e *checkEnv) warnOnSkipped(checks []output.Check) []output.Check {
 
 // nextSteps returns the recommended actions after verify-rotation.
 func (e *checkEnv) nextSteps(r *output.Report) []output.Step {
-	if output.WorstResult(r.Checks) == output.Fail {
+	if report.WorstResult(r.Checks) == report.Fail {
 		return []output.Step{{Text: "Fix the failed checks, and verify again before rewriting data or retiring a version"}}
 	}
 	local := e.savedRegistry()

@@ -91,18 +91,18 @@ func TestKeyReportFailsWithoutMetadata(t *testing.T) {
 	s := newThreeVersionScenario(t).clearMetadata()
 	checks := stubResults(allChecks)
 	i := slices.Index(allChecks, transitKey)
-	checks[i].Result, checks[i].SkippedBecause = output.Skip, []string{authLogin}
+	checks[i].Result, checks[i].SkippedBecause = report.Skip, []string{authLogin}
 	r := s.buildKeyReport(checks).Finalize(output.KindRotation)
-	if c := r.Checks[i]; r.Result != output.Fail || c.Result != output.Fail || c.Reason != "metadata_read_failed" || c.NextStep == "" {
+	if c := r.Checks[i]; r.Result != report.Fail || c.Result != report.Fail || c.Reason != "metadata_read_failed" || c.NextStep == "" {
 		t.Errorf("got result %s and check %+v, want a failure with reason metadata_read_failed", r.Result, c)
 	}
-	if checks[i].Result != output.Skip {
+	if checks[i].Result != report.Skip {
 		t.Error("the caller's checks were changed")
 	}
 	// No failure is added if another check already failed.
-	checks[0].Result = output.Fail
+	checks[0].Result = report.Fail
 	if r := s.buildKeyReport(checks); !slices.EqualFunc(r.Checks, checks,
-		func(a, b output.Check) bool { return a.ID == b.ID && a.Result == b.Result }) {
+		func(a, b report.Check) bool { return a.ID == b.ID && a.Result == b.Result }) {
 		t.Errorf("Checks = %+v, want them unchanged", r.Checks)
 	}
 }
@@ -155,14 +155,14 @@ func TestVerifyRotationWarnsOnSkippedChecks(t *testing.T) {
 	s.running = nil
 	checks := stubResults(report.CheckIDs)
 	i := slices.Index(report.CheckIDs, statusConsistency)
-	checks[i].Result, checks[i].SkippedBecause = output.Skip, []string{socketKMS}
-	checks[0].Result, checks[0].Message = output.Skip, "skip message"
+	checks[i].Result, checks[i].SkippedBecause = report.Skip, []string{socketKMS}
+	checks[0].Result, checks[0].Message = report.Skip, "skip message"
 	r := s.buildVerificationReport(t.Context(), checks).Finalize(output.KindRotation)
-	if r.Result != output.Warn {
+	if r.Result != report.Warn {
 		t.Errorf("Result = %s, want warn", r.Result)
 	}
 	for index, wantText := range map[int]string{i: "server.socketPath", 0: "skip message"} {
-		if c := r.Checks[index]; c.Result != output.Warn || c.Reason != "not_judged" ||
+		if c := r.Checks[index]; c.Result != report.Warn || c.Reason != "not_judged" ||
 			!strings.Contains(c.Message, wantText) || c.NextStep == "" {
 			t.Errorf("%s = %+v, want a not_judged warning containing %q", c.ID, c, wantText)
 		}
@@ -174,8 +174,8 @@ func TestVerifyRotationWarnsOnSkippedChecks(t *testing.T) {
 	}
 	s.simulated = false
 	// If a check failed, skipped checks remain skipped.
-	checks[1].Result = output.Fail
-	if r := s.buildVerificationReport(t.Context(), checks); r.Checks[i].Result != output.Skip {
+	checks[1].Result = report.Fail
+	if r := s.buildVerificationReport(t.Context(), checks); r.Checks[i].Result != report.Skip {
 		t.Errorf("%s = %+v, want skip", statusConsistency, r.Checks[i])
 	} else if want := "key_id"; !strings.Contains(r.Checks[i].Message, want) {
 		t.Errorf("%s has message %q, want it to contain %q", statusConsistency, r.Checks[i].Message, want)

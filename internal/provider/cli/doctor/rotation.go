@@ -13,7 +13,7 @@ import (
 )
 
 // buildRotationReport adds the rotation state and the predicted events to the key report.
-func (e *checkEnv) buildRotationReport(ctx context.Context, checks []output.Check) *output.Report {
+func (e *checkEnv) buildRotationReport(ctx context.Context, checks []report.Check) *output.Report {
 	r := e.buildKeyReport(checks)
 	o := e.buildForecast(ctx, checks)
 	r.Rotation = e.rotationSection(o)
@@ -70,7 +70,7 @@ const (
 	providerUnknown // socket.kms reported a problem and received no Status response
 )
 
-func (e *checkEnv) buildForecast(ctx context.Context, checks []output.Check) forecast {
+func (e *checkEnv) buildForecast(ctx context.Context, checks []report.Check) forecast {
 	o := forecast{providerState: e.detectProviderState(checks)}
 	r := e.savedRegistry()
 	if r == nil || e.config == nil {
@@ -86,12 +86,12 @@ func (e *checkEnv) buildForecast(ctx context.Context, checks []output.Check) for
 }
 
 // detectProviderState uses the result of socket.kms.
-func (e *checkEnv) detectProviderState(checks []output.Check) providerState {
+func (e *checkEnv) detectProviderState(checks []report.Check) providerState {
 	if e.running != nil {
 		return providerRunning
 	}
-	if slices.ContainsFunc(checks, func(c output.Check) bool {
-		return c.ID == socketKMS && (c.Result == output.Fail || c.Result == output.Warn)
+	if slices.ContainsFunc(checks, func(c report.Check) bool {
+		return c.ID == socketKMS && (c.Result == report.Fail || c.Result == report.Warn)
 	}) {
 		return providerUnknown
 	}

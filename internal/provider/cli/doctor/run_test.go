@@ -7,12 +7,12 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/baokms/baokms/internal/provider/cli/output"
+	"github.com/baokms/baokms/api/report"
 )
 
 // stubCheck returns a check that appends its ID to executed and returns a fixed result.
-func stubCheck(executed *[]string, id string, f output.Check, prerequisites ...string) check {
-	return check{id, output.Safety, prerequisites, func(context.Context, *checkEnv) output.Check {
+func stubCheck(executed *[]string, id string, f report.Check, prerequisites ...string) check {
+	return check{id, report.ImpactSafety, prerequisites, func(context.Context, *checkEnv) report.Check {
 		*executed = append(*executed, id)
 		return f
 	}}
@@ -22,42 +22,42 @@ func TestRunChecks(t *testing.T) {
 	var executed []string
 	failedResult := newFailure("broken", "failure message", "failure remedy")
 	table := []check{
-		stubCheck(&executed, "a", output.Check{}),
+		stubCheck(&executed, "a", report.Check{}),
 		stubCheck(&executed, "b", failedResult, "a"),
-		stubCheck(&executed, "c", output.Check{}, "b", "a"),
-		stubCheck(&executed, "d", output.Check{}, "c"),
+		stubCheck(&executed, "c", report.Check{}, "b", "a"),
+		stubCheck(&executed, "d", report.Check{}, "c"),
 		stubCheck(&executed, "e", newWarning("degraded", "warning message", "warning remedy"), "a"),
 		stubCheck(&executed, "f", newPass("pass message"), "e"),
 		stubCheck(&executed, "g", newSkip("skip message"), "a"),
-		stubCheck(&executed, "h", output.Check{}, "g", "d"),
+		stubCheck(&executed, "h", report.Check{}, "g", "d"),
 		stubCheck(&executed, "i", newSkipBlockedBy("b")),
-		stubCheck(&executed, "j", output.Check{}, "i"),
+		stubCheck(&executed, "j", report.Check{}, "i"),
 	}
-	row := func(id string, r output.Result, reason, message, next string, because ...string) output.Check {
-		return output.Check{ID: id, Impact: output.Safety, Result: r, Reason: reason,
+	row := func(id string, r report.Result, reason, message, next string, because ...string) report.Check {
+		return report.Check{ID: id, Impact: report.ImpactSafety, Result: r, Reason: reason,
 			Message: message, NextStep: next, SkippedBecause: because}
 	}
-	a := row("a", output.Pass, "", "", "")
-	b := row("b", output.Fail, "broken", "failure message", "failure remedy")
-	e := row("e", output.Warn, "degraded", "warning message", "warning remedy")
+	a := row("a", report.Pass, "", "", "")
+	b := row("b", report.Fail, "broken", "failure message", "failure remedy")
+	e := row("e", report.Warn, "degraded", "warning message", "warning remedy")
 	cases := []struct {
 		name         string
 		ids          []string
 		wantExecuted []string
-		wantReported []output.Check
+		wantReported []report.Check
 	}{
-		{"single check", []string{"a"}, []string{"a"}, []output.Check{a}},
+		{"single check", []string{"a"}, []string{"a"}, []report.Check{a}},
 		{"prerequisites run but are not reported if they pass", []string{"f"}, []string{"a", "e", "f"},
-			[]output.Check{e, row("f", output.Pass, "", "pass message", "")}},
-		{"results follow the requested order", []string{"e", "a"}, []string{"a", "e"}, []output.Check{e, a}},
-		{"failure skips only dependents", []string{"a", "b", "c", "d", "e"}, []string{"a", "b", "e"}, []output.Check{
-			a, b, row("c", output.Skip, "", "", "", "b"), row("d", output.Skip, "", "", "", "b"), e}},
+			[]report.Check{e, row("f", report.Pass, "", "pass message", "")}},
+		{"results follow the requested order", []string{"e", "a"}, []string{"a", "e"}, []report.Check{e, a}},
+		{"failure skips only dependents", []string{"a", "b", "c", "d", "e"}, []string{"a", "b", "e"}, []report.Check{
+			a, b, row("c", report.Skip, "", "", "", "b"), row("d", report.Skip, "", "", "", "b"), e}},
 		{"failed prerequisite is reported although not requested", []string{"d"},
-			[]string{"a", "b"}, []output.Check{b, row("d", output.Skip, "", "", "", "b")}},
+			[]string{"a", "b"}, []report.Check{b, row("d", report.Skip, "", "", "", "b")}},
 		{"skipped prerequisite is listed as a blocker", []string{"h"}, []string{"a", "b", "g"},
-			[]output.Check{b, row("h", output.Skip, "", "", "", "b", "g")}},
-		{"check can name its own blocker", []string{"i", "j"}, []string{"i"}, []output.Check{
-			row("i", output.Skip, "", "", "", "b"), row("j", output.Skip, "", "", "", "b")}},
+			[]report.Check{b, row("h", report.Skip, "", "", "", "b", "g")}},
+		{"check can name its own blocker", []string{"i", "j"}, []string{"i"}, []report.Check{
+			row("i", report.Skip, "", "", "", "b"), row("j", report.Skip, "", "", "", "b")}},
 		{"no checks", nil, nil, nil},
 	}
 	for _, c := range cases {
@@ -80,7 +80,7 @@ func TestCheckTableIsCompleteAndOrdered(t *testing.T) {
 		if slices.Contains(seen, c.id) {
 			t.Errorf("%s is in the table twice", c.id)
 		}
-		if c.impact != output.Safety && c.impact != output.Availability {
+		if c.impact != report.ImpactSafety && c.impact != report.ImpactAvailability {
 			t.Errorf("%s has invalid impact %q", c.id, c.impact)
 		}
 		if c.run == nil {
@@ -105,28 +105,28 @@ func TestCheckTableIsCompleteAndOrdered(t *testing.T) {
 
 // expectation describes the expected outcome of a check.
 type expectation struct {
-	result     output.Result
+	result     report.Result
 	reason     string
 	substrings []string
 }
 
-var passing = expectation{result: output.Pass}
+var passing = expectation{result: report.Pass}
 
-func wantSkip(substrings ...string) expectation { return expectation{output.Skip, "", substrings} }
-func wantPass(substrings ...string) expectation { return expectation{output.Pass, "", substrings} }
+func wantSkip(substrings ...string) expectation { return expectation{report.Skip, "", substrings} }
+func wantPass(substrings ...string) expectation { return expectation{report.Pass, "", substrings} }
 func wantWarn(reason string, substrings ...string) expectation {
-	return expectation{output.Warn, reason, substrings}
+	return expectation{report.Warn, reason, substrings}
 }
 func wantFail(reason string, substrings ...string) expectation {
-	return expectation{output.Fail, reason, substrings}
+	return expectation{report.Fail, reason, substrings}
 }
 
 // assert verifies that a check meets the expectation, is well-formed and contains no secret or
 // path.
-func (e expectation) assert(t *testing.T, name string, got output.Check) {
+func (e expectation) assert(t *testing.T, name string, got report.Check) {
 	t.Helper()
 	if got.Result == "" {
-		got.Result = output.Pass
+		got.Result = report.Pass
 	}
 	text := got.Message + "; " + got.NextStep + " " + strings.Join(got.SkippedBecause, " ")
 	if got.Result != e.result || got.Reason != e.reason {
@@ -137,8 +137,8 @@ func (e expectation) assert(t *testing.T, name string, got output.Check) {
 			t.Errorf("%s does not contain %q: %s", name, substring, text)
 		}
 	}
-	if isFinding := got.Result == output.Warn ||
-		got.Result == output.Fail; isFinding && (got.Message == "" || got.NextStep == "" || got.Reason == "") {
+	if isFinding := got.Result == report.Warn ||
+		got.Result == report.Fail; isFinding && (got.Message == "" || got.NextStep == "" || got.Reason == "") {
 		t.Errorf("%s lacks a reason, message or next step: %+v", name, got)
 	}
 	for _, forbidden := range []string{testSecret, "/run", "/var", "\n"} {

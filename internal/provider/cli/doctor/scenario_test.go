@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/provider/cli/output"
 	"github.com/baokms/baokms/internal/provider/config"
 	"github.com/baokms/baokms/internal/provider/registry"
@@ -125,10 +126,10 @@ func (s *scenario) setMinVersions(decryption, encryption int) *scenario {
 }
 
 // stubResults returns a result for each ID. All checks pass except those listed in failing.
-func stubResults(ids []string, failing ...string) []output.Check {
-	var all []output.Check
+func stubResults(ids []string, failing ...string) []report.Check {
+	var all []report.Check
 	for _, id := range ids {
-		c := output.Check{ID: id, Result: output.Pass}
+		c := report.Check{ID: id, Result: report.Pass}
 		for _, row := range checkTable {
 			if row.id == id {
 				c.Impact = row.impact
@@ -136,7 +137,7 @@ func stubResults(ids []string, failing ...string) []output.Check {
 		}
 		for _, f := range failing {
 			if f == id {
-				c.Result, c.Reason, c.Message, c.NextStep = output.Fail, "test_failure", "message", "remedy"
+				c.Result, c.Reason, c.Message, c.NextStep = report.Fail, "test_failure", "message", "remedy"
 			}
 		}
 		all = append(all, c)

@@ -28,61 +28,61 @@ func newSnapshot(version int, hash string, state report.SnapshotState, inTransit
 }
 
 // passingDoctorChecks returns a passing result for every doctor check, in report order.
-func passingDoctorChecks() []Check {
-	var checks []Check
+func passingDoctorChecks() []report.Check {
+	var checks []report.Check
 	for _, c := range []struct {
 		id, message string
-		impact      Impact
+		impact      report.Impact
 	}{
-		{"config.valid", "", Availability},
-		{"config.permissions", "", Safety},
-		{"pod.volumes", "no static pod manifest found", Availability},
-		{"openbao.reachable", "OpenBao 2.4.1, unsealed, active", Availability},
-		{"openbao.tls", "the certificate expires at 2027-02-01T00:00:00Z", Safety},
-		{"auth.material", "valid until 2026-11-12T05:00:00Z", Availability},
-		{"auth.login", "", Availability},
-		{"auth.policy", "", Safety},
-		{"transit.key", "", Availability},
-		{"transit.profile", "", Safety},
-		{"transit.upsert", "", Safety},
-		{"transit.roundtrip", "version 2", Availability},
-		{"registry.state", "generation 7", Safety},
-		{"registry.checkpoint", "", Safety},
-		{"registry.metadata", "", Safety},
-		{"keyid.deterministic", "", Safety},
-		{"status.consistency", "", Safety},
-		{"socket.path", "", Safety},
-		{"socket.kms", "", Availability},
-		{"encryptionconfig.provider", "", Availability},
-		{"encryptionconfig.identity", "", Safety},
-		{"clock.skew", "below 1s", Availability},
+		{"config.valid", "", report.ImpactAvailability},
+		{"config.permissions", "", report.ImpactSafety},
+		{"pod.volumes", "no static pod manifest found", report.ImpactAvailability},
+		{"openbao.reachable", "OpenBao 2.4.1, unsealed, active", report.ImpactAvailability},
+		{"openbao.tls", "the certificate expires at 2027-02-01T00:00:00Z", report.ImpactSafety},
+		{"auth.material", "valid until 2026-11-12T05:00:00Z", report.ImpactAvailability},
+		{"auth.login", "", report.ImpactAvailability},
+		{"auth.policy", "", report.ImpactSafety},
+		{"transit.key", "", report.ImpactAvailability},
+		{"transit.profile", "", report.ImpactSafety},
+		{"transit.upsert", "", report.ImpactSafety},
+		{"transit.roundtrip", "version 2", report.ImpactAvailability},
+		{"registry.state", "generation 7", report.ImpactSafety},
+		{"registry.checkpoint", "", report.ImpactSafety},
+		{"registry.metadata", "", report.ImpactSafety},
+		{"keyid.deterministic", "", report.ImpactSafety},
+		{"status.consistency", "", report.ImpactSafety},
+		{"socket.path", "", report.ImpactSafety},
+		{"socket.kms", "", report.ImpactAvailability},
+		{"encryptionconfig.provider", "", report.ImpactAvailability},
+		{"encryptionconfig.identity", "", report.ImpactSafety},
+		{"clock.skew", "below 1s", report.ImpactAvailability},
 	} {
-		checks = append(checks, Check{ID: c.id, Result: Pass, Impact: c.impact, Message: c.message})
+		checks = append(checks, report.Check{ID: c.id, Result: report.Pass, Impact: c.impact, Message: c.message})
 	}
 	return checks
 }
 
 // updateCheck clears the message of the check with the given ID and applies change to it.
-func updateCheck(checks []Check, id string, change func(c *Check)) []Check {
-	i := slices.IndexFunc(checks, func(c Check) bool { return c.ID == id })
+func updateCheck(checks []report.Check, id string, change func(c *report.Check)) []report.Check {
+	i := slices.IndexFunc(checks, func(c report.Check) bool { return c.ID == id })
 	checks[i].Message = ""
 	change(&checks[i])
 	return checks
 }
 
-func markFailed(reason, message, next string) func(*Check) {
-	return func(c *Check) { c.Result, c.Reason, c.Message, c.NextStep = Fail, reason, message, next }
+func markFailed(reason, message, next string) func(*report.Check) {
+	return func(c *report.Check) { c.Result, c.Reason, c.Message, c.NextStep = report.Fail, reason, message, next }
 }
 
-func markWarning(reason, message, next string) func(*Check) {
-	return func(c *Check) { c.Result, c.Reason, c.Message, c.NextStep = Warn, reason, message, next }
+func markWarning(reason, message, next string) func(*report.Check) {
+	return func(c *report.Check) { c.Result, c.Reason, c.Message, c.NextStep = report.Warn, reason, message, next }
 }
 
-func markSkipped(message string, because ...string) func(*Check) {
-	return func(c *Check) { c.Result, c.Message, c.SkippedBecause = Skip, message, because }
+func markSkipped(message string, because ...string) func(*report.Check) {
+	return func(c *report.Check) { c.Result, c.Message, c.SkippedBecause = report.Skip, message, because }
 }
 
-func doctorReport(checks []Check) *Report {
+func doctorReport(checks []report.Check) *Report {
 	r := &Report{GeneratedAt: testTime, Provider: newProvider(), Checks: checks}
 	return r.Finalize(KindDoctor)
 }
@@ -115,8 +115,8 @@ func failingDoctorReport() *Report {
 
 func beforeFirstStartReport() *Report {
 	checks := passingDoctorChecks()
-	updateCheck(checks, "registry.state", func(c *Check) { c.Message = "no state file yet: the provider creates it on first start" })
-	updateCheck(checks, "transit.roundtrip", func(c *Check) { c.Message = "version 1" })
+	updateCheck(checks, "registry.state", func(c *report.Check) { c.Message = "no state file yet: the provider creates it on first start" })
+	updateCheck(checks, "transit.roundtrip", func(c *report.Check) { c.Message = "version 1" })
 	updateCheck(checks, "socket.kms", markSkipped("no provider is running on this node"))
 	updateCheck(checks, "status.consistency", markSkipped("", "socket.kms"))
 	updateCheck(checks, "encryptionconfig.provider", markSkipped("not requested: pass --encryption-config"))
@@ -125,9 +125,9 @@ func beforeFirstStartReport() *Report {
 }
 
 func invalidConfigReport() *Report {
-	checks := []Check{
-		{ID: "config.valid", Impact: Availability},
-		{ID: "transit.key", Impact: Availability},
+	checks := []report.Check{
+		{ID: "config.valid", Impact: report.ImpactAvailability},
+		{ID: "transit.key", Impact: report.ImpactAvailability},
 	}
 	updateCheck(checks, "config.valid",
 		markFailed("config_invalid",
@@ -141,11 +141,11 @@ func invalidConfigReport() *Report {
 func pendingRotationReport() *Report {
 	r := &Report{
 		GeneratedAt: testTime, Provider: newProvider(),
-		Checks: []Check{
-			{ID: "config.valid", Result: Pass, Impact: Availability},
-			{ID: "transit.key", Result: Pass, Impact: Availability},
-			{ID: "registry.state", Result: Pass, Impact: Safety, Message: "generation 9"},
-			{ID: "registry.metadata", Result: Pass, Impact: Safety},
+		Checks: []report.Check{
+			{ID: "config.valid", Result: report.Pass, Impact: report.ImpactAvailability},
+			{ID: "transit.key", Result: report.Pass, Impact: report.ImpactAvailability},
+			{ID: "registry.state", Result: report.Pass, Impact: report.ImpactSafety, Message: "generation 9"},
+			{ID: "registry.metadata", Result: report.Pass, Impact: report.ImpactSafety},
 		},
 		Registry: &Registry{Generation: 9, StateHash: state1, ComparedWithTransit: true, Snapshots: []Snapshot{
 			newSnapshot(1, hash1, report.SnapshotRetired, Blocked), newSnapshot(2, hash2, report.SnapshotActive, Agrees),
@@ -215,9 +215,9 @@ func keyDriftReport() *Report {
 func retirementPlanReport() *Report {
 	r := &Report{
 		Provider: newProvider(),
-		Checks: []Check{
-			{ID: "transit.key", Result: Pass, Impact: Availability},
-			{ID: "retirement.allowed", Result: Pass, Impact: Safety},
+		Checks: []report.Check{
+			{ID: "transit.key", Result: report.Pass, Impact: report.ImpactAvailability},
+			{ID: "retirement.allowed", Result: report.Pass, Impact: report.ImpactSafety},
 		},
 		Change: &Change{BeforeVersion: 3, RemovedVersions: []int{1, 2}, ActiveKeyIDHash: hash3,
 			StateHash: state1, NextGeneration: 12, NextStateHash: state2},
@@ -236,7 +236,7 @@ func retirementPlanReport() *Report {
 
 func appliedRetirementReport() *Report {
 	r := retirementPlanReport()
-	r.Checks = append(r.Checks, Check{ID: "plan.reviewed", Result: Pass, Impact: Safety})
+	r.Checks = append(r.Checks, report.Check{ID: "plan.reviewed", Result: report.Pass, Impact: report.ImpactSafety})
 	r.Change.Applied, r.Change.Recovery = true, true
 	r.Next = r.Next[3:]
 	return r.Finalize(KindRetirement)
@@ -253,9 +253,9 @@ func noOpRetirementReport() *Report {
 func rejectedRestorationReport() *Report {
 	r := &Report{
 		Provider: newProvider(),
-		Checks: []Check{
-			{ID: "state.lock", Result: Pass, Impact: Safety},
-			{ID: "plan.reviewed", Result: Fail, Impact: Safety, Reason: "plan_stale",
+		Checks: []report.Check{
+			{ID: "state.lock", Result: report.Pass, Impact: report.ImpactSafety},
+			{ID: "plan.reviewed", Result: report.Fail, Impact: report.ImpactSafety, Reason: "plan_stale",
 				Message:  "the registry has changed since the plan: its hash is " + state2,
 				NextStep: "run the plan again and have it reviewed: 'bao-kms-provider restore-versions --versions 1,2'"},
 		},
@@ -324,9 +324,9 @@ func goldenReports() map[string]*Report {
 		"restoration-rejected":      rejectedRestorationReport(),
 		"init":                      initReport(),
 		"benchmark":                 benchmarkReport(),
-		"probe": (&Report{GeneratedAt: testTime, Checks: []Check{
-			{ID: "socket.kms", Result: Pass, Impact: Availability, Message: "the running provider is healthy"},
-			{ID: "socket.roundtrip", Result: Pass, Impact: Availability},
+		"probe": (&Report{GeneratedAt: testTime, Checks: []report.Check{
+			{ID: "socket.kms", Result: report.Pass, Impact: report.ImpactAvailability, Message: "the running provider is healthy"},
+			{ID: "socket.roundtrip", Result: report.Pass, Impact: report.ImpactAvailability},
 		}}).Finalize(KindProbe),
 	}
 }

@@ -39,11 +39,11 @@ type Report struct {
 	// GeneratedAt is the time at which the checks finished. Retirement and restoration plans omit
 	// it so that the reviewed output is reproducible.
 	GeneratedAt report.Time `json:"generatedAt,omitempty"`
-	// Result is the worst result among Checks. Finalize sets it.
-	Result Result `json:"result"`
+	// Result is the worst result among Checks, or pass if there are none. Finalize sets it.
+	Result report.Result `json:"result"`
 	// Provider identifies the configuration. It is nil if the configuration could not be loaded.
 	Provider *report.Provider `json:"provider,omitempty"`
-	Checks   []Check          `json:"checks,omitempty"`
+	Checks   []report.Check   `json:"checks,omitempty"`
 	Registry *Registry        `json:"registry,omitempty"`
 	Transit  *Transit         `json:"transit,omitempty"`
 	Rotation *Rotation        `json:"rotation,omitempty"`
@@ -62,7 +62,10 @@ type Report struct {
 
 // Finalize sets APIVersion, Kind and Result, and returns r.
 func (r *Report) Finalize(kind string) *Report {
-	r.APIVersion, r.Kind, r.Result = APIVersion, kind, WorstResult(r.Checks)
+	r.APIVersion, r.Kind, r.Result = APIVersion, kind, report.Pass
+	if len(r.Checks) > 0 {
+		r.Result = report.WorstResult(r.Checks)
+	}
 	return r
 }
 

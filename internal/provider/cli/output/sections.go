@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/text"
 )
 
@@ -160,7 +161,7 @@ func (p page) writeYAMLField(name, value string) {
 
 // writeChange writes a retirement or restoration using the JSON field names. See
 // docs/design/config-and-cli.md.
-func (p page) writeChange(c *Change, result Result) {
+func (p page) writeChange(c *Change, result report.Result) {
 	p.Heading(changeTitle(c, result))
 	if c.BeforeVersion != 0 {
 		p.writeYAMLField("beforeVersion", strconv.Itoa(c.BeforeVersion))
@@ -184,11 +185,11 @@ func (p page) writeChange(c *Change, result Result) {
 	}
 }
 
-func changeTitle(c *Change, result Result) string {
+func changeTitle(c *Change, result report.Result) string {
 	switch {
 	case c.Applied:
 		return "Change: applied"
-	case result == Fail:
+	case result == report.Fail:
 		return "Change: rejected, nothing was changed"
 	case c.StateHash == c.NextStateHash:
 		return "Change: none required"

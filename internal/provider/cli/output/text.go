@@ -5,14 +5,15 @@ import (
 	"io"
 	"strings"
 
+	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/text"
 )
 
 // WriteText writes a human-readable report and returns any error from w.
 //
-// Each check starts with its label (ok, warn, FAIL or skip) and its ID in fixed columns, so that
-// the output is easy to search. A change is written as YAML with the JSON field names, so that it
-// can be pasted into a review. The summary comes last, where it stays visible after scrolling.
+// Each check starts with its label (ok, warn, FAIL, unknown or skip) and its ID, so that the output
+// is easy to search. A change is written as YAML with the JSON field names, so that it can be
+// pasted into a review. The summary comes last, where it stays visible after scrolling.
 func WriteText(w io.Writer, r *Report, s text.Style) error {
 	p := page{text.NewPage(s)}
 	p.writeHeader(r)
@@ -76,24 +77,25 @@ func (p page) writeHeader(r *Report) {
 	p.Fields(append(facts, text.Field{Name: "generated at", Value: string(r.GeneratedAt)})...)
 }
 
-// resultLabels maps results to labels of at most four characters.
-var resultLabels = map[Result]struct {
+// resultLabels maps results to labels.
+var resultLabels = map[report.Result]struct {
 	name  string
 	color text.Color
 }{
-	Pass: {"ok", text.Green},
-	Warn: {"warn", text.Yellow},
-	Skip: {"skip", text.Dim},
-	Fail: {"FAIL", text.Red},
+	report.Pass:    {"ok", text.Green},
+	report.Warn:    {"warn", text.Yellow},
+	report.Skip:    {"skip", text.Dim},
+	report.Unknown: {"unknown", text.Yellow},
+	report.Fail:    {"FAIL", text.Red},
 }
 
-func (p page) writeChecks(checks []Check) {
+func (p page) writeChecks(checks []report.Check) {
 	if len(checks) > 0 {
 		p.Blank()
 	}
 	for _, c := range checks {
 		label := resultLabels[c.Result]
-		if c.Result == Pass || c.Result == Skip {
+		if c.Result == report.Pass || c.Result == report.Skip {
 			skipReason := ""
 			if len(c.SkippedBecause) > 0 {
 				skipReason = "blocked by " + strings.Join(c.SkippedBecause, ", ")
@@ -108,8 +110,8 @@ func (p page) writeChecks(checks []Check) {
 }
 
 // formatImpact returns the display name of an impact.
-func formatImpact(i Impact) string {
-	if i == Availability {
+func formatImpact(i report.Impact) string {
+	if i == report.ImpactAvailability {
 		return "API server availability"
 	}
 	return strings.ReplaceAll(string(i), "_", " ")
@@ -127,16 +129,22 @@ func joinNonEmpty(separator string, parts ...string) string {
 }
 
 // formatSummary returns the number of checks per result.
-func formatSummary(checks []Check) string {
-	count := map[Result]int{}
+func formatSummary(checks []report.Check) string {
+	count := map[report.Result]int{}
 	for _, c := range checks {
 		count[c.Result]++
 	}
 	var parts []string
 	for _, category := range []struct {
-		result           Result
+		result           report.Result
 		singular, plural string
-	}{{Pass, "ok", "ok"}, {Warn, "warning", "warnings"}, {Fail, "failed", "failed"}, {Skip, "skipped", "skipped"}} {
+	}{
+		{report.Pass, "ok", "ok"},
+		{report.Warn, "warning", "warnings"},
+		{report.Fail, "failed", "failed"},
+		{report.Unknown, "unknown", "unknown"},
+		{report.Skip, "skipped", "skipped"},
+	} {
 		if n := count[category.result]; n > 0 {
 			parts = append(parts, formatCount(n, category.singular, category.plural))
 		}

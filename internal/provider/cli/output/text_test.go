@@ -7,21 +7,23 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/text"
 )
 
 func TestFormatSummary(t *testing.T) {
-	cases := map[string][]Result{
-		"1 check: 1 ok":                                  {Pass},
-		"2 checks: 2 warnings":                           {Warn, Warn},
-		"2 checks: 1 failed, 1 skipped":                  {Skip, Fail},
-		"6 checks: 1 ok, 1 warning, 2 failed, 2 skipped": {Pass, Warn, Fail, Skip, Fail, Skip},
-		"3 checks: 1 ok":                                 {Pass, "odd", "odd"}, // Unknown results count only toward the total.
+	cases := map[string][]report.Result{
+		"1 check: 1 ok":                                  {report.Pass},
+		"2 checks: 2 warnings":                           {report.Warn, report.Warn},
+		"2 checks: 1 failed, 1 skipped":                  {report.Skip, report.Fail},
+		"6 checks: 1 ok, 1 warning, 2 failed, 2 skipped": {report.Pass, report.Warn, report.Fail, report.Skip, report.Fail, report.Skip},
+		"2 checks: 1 ok, 1 unknown":                      {report.Unknown, report.Pass},
+		"3 checks: 1 ok":                                 {report.Pass, "odd", "odd"}, // Invalid results count only toward the total.
 	}
 	for want, results := range cases {
-		var checks []Check
+		var checks []report.Check
 		for _, r := range results {
-			checks = append(checks, Check{ID: "a.b", Result: r})
+			checks = append(checks, report.Check{ID: "a.b", Result: r})
 		}
 		if got := formatSummary(checks); got != want {
 			t.Errorf("%v: got %q, want %q", results, got, want)
@@ -31,16 +33,19 @@ func TestFormatSummary(t *testing.T) {
 
 func TestFinalizeSetsWorstResult(t *testing.T) {
 	cases := []struct {
-		results []Result
-		want    Result
+		results []report.Result
+		want    report.Result
 	}{
-		{nil, Pass}, {[]Result{Pass, Skip}, Pass}, {[]Result{Skip}, Pass},
-		{[]Result{Pass, Warn, Skip}, Warn}, {[]Result{Warn, Fail, Pass}, Fail},
+		{nil, report.Pass},
+		{[]report.Result{report.Pass, report.Skip}, report.Pass},
+		{[]report.Result{report.Skip}, report.Pass},
+		{[]report.Result{report.Pass, report.Warn, report.Skip}, report.Warn},
+		{[]report.Result{report.Warn, report.Fail, report.Pass}, report.Fail},
 	}
 	for _, c := range cases {
 		r := &Report{}
 		for _, result := range c.results {
-			r.Checks = append(r.Checks, Check{Result: result})
+			r.Checks = append(r.Checks, report.Check{Result: result})
 		}
 		if r.Finalize(KindDoctor); r.Result != c.want || r.Kind != KindDoctor || r.APIVersion != APIVersion {
 			t.Errorf("%v: got %+v, want %s", c.results, r, c.want)
@@ -66,15 +71,15 @@ func TestFormatLatencyAndRate(t *testing.T) {
 func TestChangeTitles(t *testing.T) {
 	cases := []struct {
 		change Change
-		result Result
+		result report.Result
 		want   string
 	}{
-		{Change{StateHash: "a", NextStateHash: "b"}, Pass, "Change: planned, nothing was changed"},
-		{Change{StateHash: "a", NextStateHash: "b"}, Fail, "Change: rejected, nothing was changed"},
-		{Change{StateHash: "a", NextStateHash: "a"}, Warn, "Change: none required"},
-		{Change{StateHash: "a", NextStateHash: "b", Applied: true}, Pass, "Change: applied"},
+		{Change{StateHash: "a", NextStateHash: "b"}, report.Pass, "Change: planned, nothing was changed"},
+		{Change{StateHash: "a", NextStateHash: "b"}, report.Fail, "Change: rejected, nothing was changed"},
+		{Change{StateHash: "a", NextStateHash: "a"}, report.Warn, "Change: none required"},
+		{Change{StateHash: "a", NextStateHash: "b", Applied: true}, report.Pass, "Change: applied"},
 		// A saved change must be reported as applied even if a check failed.
-		{Change{StateHash: "a", NextStateHash: "b", Applied: true}, Fail, "Change: applied"},
+		{Change{StateHash: "a", NextStateHash: "b", Applied: true}, report.Fail, "Change: applied"},
 	}
 	for _, c := range cases {
 		if got := changeTitle(&c.change, c.result); got != c.want {

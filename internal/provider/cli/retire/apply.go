@@ -65,7 +65,7 @@ func DryRun(ctx context.Context, o doctor.Options, req Request, reviewed Reviewe
 			r.Checks = node.Checks // The transition does not have to be allowed a second time.
 		}
 		r.Checks = append(r.Checks, check)
-		if !applied && check.Result == output.Pass && p.next != nil && j.reviewed.NextStateHash != "" {
+		if !applied && check.Result == report.Pass && p.next != nil && j.reviewed.NextStateHash != "" {
 			r.Checks = append(r.Checks, j.checkOutcome(p.report.Change))
 		}
 	}
@@ -119,9 +119,9 @@ func (j job) run(ctx context.Context, o doctor.Options) (*output.Report, error) 
 
 // apply adds each check to the report and stops at the first one that does not pass.
 func (j job) apply(ctx context.Context, o doctor.Options, c *config.Config, r *output.Report) error {
-	addCheck := func(c output.Check) (passed bool) {
+	addCheck := func(c report.Check) (passed bool) {
 		r.Checks = append(r.Checks, c)
-		return c.Result == output.Pass
+		return c.Result == report.Pass
 	}
 	if c.State.InMemory() {
 		addCheck(j.rejectInMemory())

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/provider/cli/doctor"
 	"github.com/baokms/baokms/internal/provider/cli/output"
 	"github.com/baokms/baokms/internal/provider/config"
@@ -21,7 +22,7 @@ import (
 // assertChange verifies that the report describes the transition from before to after.
 func assertChange(t *testing.T, r *output.Report, applied bool, before, after *registry.Registry, versions []int) {
 	t.Helper()
-	if r.Result != output.Pass || r.Change == nil {
+	if r.Result != report.Pass || r.Change == nil {
 		t.Fatalf("got result %s and change %+v, want a pass with a change", r.Result, r.Change)
 	}
 	c := r.Change
@@ -169,7 +170,7 @@ func TestApplyRejectsWithoutWriting(t *testing.T) {
 			if c.wantText == "" {
 				c.wantText = problem.FromError(f.loadError()).Message()
 			}
-			if r.Result != output.Fail || r.Change != nil || len(r.Next) > 0 ||
+			if r.Result != report.Fail || r.Change != nil || len(r.Next) > 0 ||
 				!strings.Contains(last.Message+"; "+last.NextStep, c.wantText) {
 				t.Errorf("got result %s, change %+v, last check %+v; want %q", r.Result, r.Change, last, c.wantText)
 			}

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/provider/cli/output"
 	"github.com/baokms/baokms/internal/provider/config"
 	"github.com/baokms/baokms/internal/provider/kms"
@@ -41,12 +42,12 @@ const (
 	reasonDiffers      = "plan_differs"
 )
 
-func newPass(id, message string) output.Check {
-	return output.Check{ID: id, Impact: output.Safety, Result: output.Pass, Message: message}
+func newPass(id, message string) report.Check {
+	return report.Check{ID: id, Impact: report.ImpactSafety, Result: report.Pass, Message: message}
 }
 
-func newFailure(id, reason, message, nextStep string) output.Check {
-	return output.Check{ID: id, Impact: output.Safety, Result: output.Fail, Reason: reason, Message: message, NextStep: nextStep}
+func newFailure(id, reason, message, nextStep string) report.Check {
+	return report.Check{ID: id, Impact: report.ImpactSafety, Result: report.Fail, Reason: reason, Message: message, NextStep: nextStep}
 }
 
 // Remedies shared by several checks.
@@ -62,7 +63,7 @@ func stopAdvice(instance config.Instance) string {
 
 // diagnoseTransitionError converts an error from a registry transition into a failed check. Failed
 // preconditions and invalid metadata are a *problem.Error; any other error is a bug.
-func diagnoseTransitionError(id string, err error) output.Check {
+func diagnoseTransitionError(id string, err error) report.Check {
 	if p, ok := errors.AsType[*problem.Error](err); ok {
 		return newFailure(id, p.Code, p.Message(), p.NextStep)
 	}
@@ -70,7 +71,7 @@ func diagnoseTransitionError(id string, err error) output.Check {
 }
 
 // diagnoseLockError returns a failed check for a state lock that could not be acquired.
-func (j job) diagnoseLockError(err error) output.Check {
+func (j job) diagnoseLockError(err error) report.Check {
 	if !problem.HasCode(err, store.Locked) {
 		return diagnoseStoreError(stateLock, err)
 	}
@@ -84,7 +85,7 @@ const statusTimeout = 3 * time.Second
 // checkProviderStopped verifies that no process listens on the provider's socket. Holding the lock
 // is not sufficient, because a running provider loses it if the lock file is deleted. Only a
 // missing socket or a refused connection proves that the provider is stopped.
-func (j job) checkProviderStopped(ctx context.Context, socketPath string) output.Check {
+func (j job) checkProviderStopped(ctx context.Context, socketPath string) report.Check {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
 	client, err := kms.NewClient(socketPath)
@@ -109,14 +110,14 @@ func (j job) checkProviderStopped(ctx context.Context, socketPath string) output
 }
 
 // diagnoseStoreError converts an error from package store into a failed check.
-func diagnoseStoreError(id string, err error) output.Check {
+func diagnoseStoreError(id string, err error) report.Check {
 	p := problem.FromError(err)
 	return newFailure(id, reasonUnavailable, p.Message(), p.NextStep)
 }
 
 // checkReviewed compares the registry with the reviewed hashes. applied is true if the registry is
 // already the result of the reviewed plan.
-func (j job) checkReviewed(current *registry.Registry) (check output.Check, applied bool) {
+func (j job) checkReviewed(current *registry.Registry) (check report.Check, applied bool) {
 	hash, next := j.reviewed.StateHash, j.reviewed.NextStateHash
 	switch {
 	case j.reviewed.File != nil && j.reviewed.entry == nil:
@@ -138,7 +139,7 @@ func (j job) checkReviewed(current *registry.Registry) (check output.Check, appl
 
 // checkOutcome compares the change with the reviewed result. It also verifies the fields of a plan
 // file that a reviewer reads instead of the hashes.
-func (j job) checkOutcome(c *output.Change) output.Check {
+func (j job) checkOutcome(c *output.Change) report.Check {
 	switch entry := j.reviewed.entry; {
 	case c.NextStateHash != j.reviewed.NextStateHash:
 		return j.newPlanMismatch(fmt.Sprintf("the result does not match the reviewed plan: it would be generation %d with state hash %s",
@@ -149,6 +150,6 @@ func (j job) checkOutcome(c *output.Change) output.Check {
 	return newPass(planOutcome, "the result matches the reviewed plan")
 }
 
-func (j job) newPlanMismatch(message string) output.Check {
+func (j job) newPlanMismatch(message string) report.Check {
 	return newFailure(planOutcome, reasonDiffers, message+" ("+j.commandArgs()+"); nothing was changed", RegenerateAdvice)
 }

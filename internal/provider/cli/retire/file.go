@@ -65,7 +65,7 @@ func (p ReviewedPlan) selectHashes(current *registry.Registry) ReviewedPlan {
 }
 
 // diagnoseStaleFile explains why the file has no entry for the registry.
-func diagnoseStaleFile(file *retirement.Retirement, current *registry.Registry) output.Check {
+func diagnoseStaleFile(file *retirement.Retirement, current *registry.Registry) report.Check {
 	var names []string
 	for _, n := range file.Nodes {
 		names = append(names, n.Name)
@@ -82,7 +82,7 @@ func diagnoseStaleFile(file *retirement.Retirement, current *registry.Registry) 
 }
 
 // checkInMemory verifies that the configuration of a provider in memory mode applies the file.
-func (j job) checkInMemory(n *doctor.Node) output.Check {
+func (j job) checkInMemory(n *doctor.Node) report.Check {
 	file := j.reviewed.File
 	switch {
 	case n.InitialRegistry == nil:

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/provider/cli/doctor"
 	"github.com/baokms/baokms/internal/provider/cli/output"
 	"github.com/baokms/baokms/internal/provider/config"
@@ -194,7 +195,7 @@ func (f *fixture) mustRun(j job, checks ...string) *output.Report {
 	var got []string
 	for _, c := range r.Checks {
 		outcome := string(c.Result)
-		if c.Result != output.Pass {
+		if c.Result != report.Pass {
 			outcome = c.Reason
 			if c.Reason == "" || c.Message == "" || c.NextStep == "" {
 				f.t.Errorf("check %+v lacks a reason, message or next step", c)

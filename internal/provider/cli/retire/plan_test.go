@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/provider/cli/doctor"
 	"github.com/baokms/baokms/internal/provider/cli/output"
 	"github.com/baokms/baokms/internal/provider/config"
@@ -19,7 +20,7 @@ func newNode(t *testing.T) *doctor.Node {
 	f := newFixture(t)
 	f.rotateTo(3)
 	n := f.inspectNode(t.Context(), f.opts)
-	n.Checks = []output.Check{newPass("transit.key", ""), newPass("registry.state", "")}
+	n.Checks = []report.Check{newPass("transit.key", ""), newPass("registry.state", "")}
 	return n
 }
 
@@ -58,7 +59,7 @@ func TestPlan(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			p := c.request.buildPlan(c.node)
 			last := p.report.Checks[len(p.report.Checks)-1]
-			if last.Result != output.Pass {
+			if last.Result != report.Pass {
 				t.Fatalf("got check %+v, want a pass", last)
 			}
 			goldentest.Check(t, "testdata/plan-"+c.name+".txt", last.Message+"\n")
@@ -77,7 +78,7 @@ func TestPlan(t *testing.T) {
 }
 
 func TestPlanRejectsRequest(t *testing.T) {
-	nodeWithCheck := func(c output.Check) *doctor.Node {
+	nodeWithCheck := func(c report.Check) *doctor.Node {
 		n := newNode(t)
 		n.Checks = append(n.Checks, c)
 		return n
@@ -90,21 +91,21 @@ func TestPlanRejectsRequest(t *testing.T) {
 		name     string
 		node     *doctor.Node
 		request  Request
-		result   output.Result
+		result   report.Result
 		reason   string
 		wantText string
 	}{
-		{"bound above the active version", newNode(t), Request{BeforeVersion: 4}, output.Fail, registry.BeforeVersionInvalid, "3"},
-		{"version not removed", newNode(t), Request{Versions: []int{1}}, output.Fail, registry.VersionNotRemoved, "removed"},
-		{"no state", noState, Request{BeforeVersion: 2}, output.Fail, "state_unavailable", startOnce},
+		{"bound above the active version", newNode(t), Request{BeforeVersion: 4}, report.Fail, registry.BeforeVersionInvalid, "3"},
+		{"version not removed", newNode(t), Request{Versions: []int{1}}, report.Fail, registry.VersionNotRemoved, "removed"},
+		{"no state", noState, Request{BeforeVersion: 2}, report.Fail, "state_unavailable", startOnce},
 		{"retirement with in-memory state", inMemory, Request{BeforeVersion: 2},
-			output.Fail, registry.InMemory, registry.MemoryModeRemedy(2)},
+			report.Fail, registry.InMemory, registry.MemoryModeRemedy(2)},
 		{"restoration with in-memory state", inMemory, Request{Versions: []int{1}},
-			output.Fail, registry.InMemory, "lower state.retiredBefore"},
+			report.Fail, registry.InMemory, "lower state.retiredBefore"},
 		{"failed prerequisite", nodeWithCheck(newFailure("transit.upsert", "upsert_allowed", "m", "n")),
-			Request{BeforeVersion: 2}, output.Skip, "", ""},
-		{"skipped prerequisite", nodeWithCheck(output.Check{ID: "transit.upsert", Result: output.Skip}),
-			Request{BeforeVersion: 2}, output.Fail, "not_judged", "transit.upsert"},
+			Request{BeforeVersion: 2}, report.Skip, "", ""},
+		{"skipped prerequisite", nodeWithCheck(report.Check{ID: "transit.upsert", Result: report.Skip}),
+			Request{BeforeVersion: 2}, report.Fail, "not_judged", "transit.upsert"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			p := c.request.buildPlan(c.node)
@@ -112,7 +113,7 @@ func TestPlanRejectsRequest(t *testing.T) {
 			if last.Result != c.result || last.Reason != c.reason || !strings.Contains(last.Message+"; "+last.NextStep, c.wantText) {
 				t.Errorf("got check %+v, want %s %q", last, c.reason, c.wantText)
 			}
-			if output.WorstResult(p.report.Checks) != output.Fail || p.report.Change != nil || p.next != nil {
+			if report.WorstResult(p.report.Checks) != report.Fail || p.report.Change != nil || p.next != nil {
 				t.Errorf("got report %+v, want a failure without a change", p.report)
 			}
 		})

@@ -6,7 +6,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/baokms/baokms/internal/provider/cli/output"
+	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/provider/registry"
 )
 
@@ -50,22 +50,22 @@ func TestPlanThenApply(t *testing.T) {
 		if withNextHash {
 			reviewed.NextStateHash = plan.report.NextStateHash
 		}
-		report, err := f.run(newJob())
+		outcome, err := f.run(newJob())
 		if err != nil {
 			rt.Fatal(err)
 		}
 		got := f.savedRegistry()
 		if plan.next == nil {
-			if report.Result != output.Fail || report.Change != nil || got.Hash() != r.Hash() {
+			if outcome.Result != report.Fail || outcome.Change != nil || got.Hash() != r.Hash() {
 				rt.Fatalf("rejected plan: got result %s, change %+v and state %s; want a failure and no change",
-					report.Result, report.Change, got.Hash())
+					outcome.Result, outcome.Change, got.Hash())
 			}
 			rejected++
 			return
 		}
-		c := report.Change
+		c := outcome.Change
 		changed := got.Hash() != r.Hash()
-		if report.Result != output.Pass || got.Hash() != plan.report.NextStateHash ||
+		if outcome.Result != report.Pass || got.Hash() != plan.report.NextStateHash ||
 			c.NextStateHash != got.Hash() || c.NextGeneration != got.Generation() ||
 			c.Applied != changed || !slices.Equal(c.RemovedVersions, plan.report.RemovedVersions) ||
 			!slices.Equal(c.RestoredVersions, plan.report.RestoredVersions) {
@@ -79,7 +79,7 @@ func TestPlanThenApply(t *testing.T) {
 			rt.Fatal("a second apply changed the state")
 		}
 		last := second.Checks[len(second.Checks)-1]
-		if second.Result != output.Pass || second.Change.Applied != changed {
+		if second.Result != report.Pass || second.Change.Applied != changed {
 			rt.Fatalf("second apply: got last check %+v and change %+v, want the result of the first apply", last, second.Change)
 		}
 		if changed {

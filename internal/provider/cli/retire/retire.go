@@ -23,6 +23,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/provider/cli/doctor"
 	"github.com/baokms/baokms/internal/provider/cli/output"
 	"github.com/baokms/baokms/internal/provider/registry"
@@ -100,7 +101,7 @@ func (req Request) allowedCheckID() string {
 
 // rejectInMemory returns the failed check for a node with state.mode memory, where retirement is
 // configured with state.retiredBefore.
-func (req Request) rejectInMemory() output.Check {
+func (req Request) rejectInMemory() report.Check {
 	next := "lower state.retiredBefore to the oldest version that must be decryptable, or remove the " +
 		"field, and restart the provider"
 	if req.isRetirement() {
@@ -142,22 +143,22 @@ func (req Request) buildPlan(n *doctor.Node) *plan {
 }
 
 // evaluateRequest checks whether the change is allowed and, if so, records it in p.
-func (p *plan) evaluateRequest(req Request, n *doctor.Node) output.Check {
+func (p *plan) evaluateRequest(req Request, n *doctor.Node) report.Check {
 	id := req.allowedCheckID()
-	idsByResult := map[output.Result][]string{}
+	idsByResult := map[report.Result][]string{}
 	for _, c := range n.Checks {
 		idsByResult[c.Result] = append(idsByResult[c.Result], c.ID)
 	}
 	switch {
 	case n.Rules.InMemory:
 		return req.rejectInMemory()
-	case idsByResult[output.Fail] != nil:
-		return output.Check{ID: id, Impact: output.Safety, Result: output.Skip, SkippedBecause: idsByResult[output.Fail]}
+	case idsByResult[report.Fail] != nil:
+		return report.Check{ID: id, Impact: report.ImpactSafety, Result: report.Skip, SkippedBecause: idsByResult[report.Fail]}
 	case n.Registry == nil:
 		return newFailure(id, reasonUnavailable, "this node has no key registry yet, so it has no version to retire or restore", startOnce)
-	case idsByResult[output.Skip] != nil:
+	case idsByResult[report.Skip] != nil:
 		return newFailure(id, "not_judged",
-			"cannot create a plan because these checks were skipped: "+strings.Join(idsByResult[output.Skip], ", "),
+			"cannot create a plan because these checks were skipped: "+strings.Join(idsByResult[report.Skip], ", "),
 			"run 'bao-kms-provider doctor' and follow its advice for these checks")
 	}
 	next, versions, err := req.runTransition(n.Registry, n.Metadata, n.Rules)

@@ -8,7 +8,7 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/baokms/baokms/internal/provider/cli/output"
+	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/provider/registry"
 )
 
@@ -64,11 +64,11 @@ func TestApplyRejectsUnreviewedChange(t *testing.T) {
 			r.restored = f.mustTransition(r.below3.Restore(f.md, rules, []int{1}))
 			f.writeState(c.current(r))
 			before := f.readStateDir()
-			report := f.mustRun(c.job(f, r), c.checks...)
-			last := report.Checks[len(report.Checks)-1]
+			outcome := f.mustRun(c.job(f, r), c.checks...)
+			last := outcome.Checks[len(outcome.Checks)-1]
 			if !strings.Contains(last.Message+"; "+last.NextStep, c.wantText) ||
-				report.Result != output.Fail || report.Change != nil || len(report.Next) > 0 {
-				t.Errorf("got change %+v, next %+v, last check %+v; want %q", report.Change, report.Next, last, c.wantText)
+				outcome.Result != report.Fail || outcome.Change != nil || len(outcome.Next) > 0 {
+				t.Errorf("got change %+v, next %+v, last check %+v; want %q", outcome.Change, outcome.Next, last, c.wantText)
 			}
 			f.assertStateUnchanged(before)
 		})
