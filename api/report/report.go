@@ -1,7 +1,5 @@
 package report
 
-import "slices"
-
 // APIVersion is the apiVersion of every document in this package.
 const APIVersion = "report.baokms/v1"
 
@@ -49,9 +47,13 @@ type NodeReport struct {
 	Usage *Usage `json:"usage,omitempty"`
 }
 
-// HasAnyKey reports whether the registry contains a key with one of the given key_id hashes.
-func (r *NodeReport) HasAnyKey(hashes []string) bool {
-	return slices.ContainsFunc(r.Snapshots, func(s Snapshot) bool { return slices.Contains(hashes, s.KeyIDHash) })
+// KeyIDHashes returns the key_id hash of every key in the registry.
+func (r *NodeReport) KeyIDHashes() []string {
+	hashes := make([]string, len(r.Snapshots))
+	for i, s := range r.Snapshots {
+		hashes[i] = s.KeyIDHash
+	}
+	return hashes
 }
 
 // UsageState describes whether an API server polls the provider.

@@ -47,4 +47,9 @@ type APIServerReport struct {
 	// +kubebuilder:validation:MaxItems=16
 	// +kubebuilder:validation:items:MaxLength=317
 	PlaintextResources []string `json:"plaintextResources,omitempty"`
+	// UnattributedPlaintext is true if the API server has written plaintext since it started, and
+	// does not count writes by resource, as before Kubernetes 1.32.
+	//
+	// +optional
+	UnattributedPlaintext bool `json:"unattributedPlaintext,omitempty"`
 }

@@ -103,12 +103,13 @@ func (a *apiServerScraper) scrape(ctx context.Context) (*v1alpha1.APIServerRepor
 	if err != nil {
 		return fail(metricsUnexpected, "%s did not return valid API server metrics: %v", a.host, err)
 	}
-	plaintext := a.writes.Update(snapshot)
+	facts := a.writes.Update(snapshot)
 	return &v1alpha1.APIServerReport{
-		IDHash:             snapshot.IDHash,
-		ConfigurationHash:  snapshot.ConfigurationHash,
-		KeyIDHashes:        snapshot.KeyIDHashes,
-		WriteKeyIDHashes:   snapshot.WriteKeyIDHashes,
-		PlaintextResources: plaintext[:min(len(plaintext), maxPlaintextResources)],
+		IDHash:                snapshot.IDHash,
+		ConfigurationHash:     snapshot.ConfigurationHash,
+		KeyIDHashes:           facts.KeyIDHashes,
+		WriteKeyIDHashes:      facts.WriteKeyIDHashes,
+		PlaintextResources:    facts.PlaintextResources[:min(len(facts.PlaintextResources), maxPlaintextResources)],
+		UnattributedPlaintext: facts.HasUnattributedPlaintext,
 	}, nil
 }

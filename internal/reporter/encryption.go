@@ -7,6 +7,7 @@ import (
 
 	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/api/v1alpha1"
+	"github.com/baokms/baokms/internal/apiserver/metrics"
 )
 
 // Reasons for the APIServerEncrypting condition.
@@ -15,31 +16,57 @@ const (
 	encryptionPlaintext      = "PlaintextWrites"
 	encryptionProviderUnused = "ProviderUnused"
 	encryptionNoWrites       = "NoEncryptedWrites"
+	encryptionUnattributed   = "UnattributedPlaintext"
 	encryptionNotObserved    = "NotObserved"
 )
 
-// newEncryptingCondition evaluates APIServerEncrypting. An argument is nil if its source could not
-// be read.
+// newEncryptingCondition returns the APIServerEncrypting condition. An argument is nil if its
+// source could not be read.
 func newEncryptingCondition(provider *report.NodeReport, apiServer *v1alpha1.APIServerReport) metav1.Condition {
-	const unusedAdvice = "verify that kube-apiserver is running with --encryption-provider-config, and that the file lists this provider"
-	switch {
-	case apiServer != nil && len(apiServer.PlaintextResources) > 0:
-		return metav1.Condition{Status: metav1.ConditionFalse, Reason: encryptionPlaintext,
-			Message: "the API server writes plaintext: " + strings.Join(apiServer.PlaintextResources, ", ") +
-				"; list the kms provider first in the EncryptionConfiguration, then rewrite the objects"}
-	case provider != nil && provider.Usage.IsUnused():
-		return metav1.Condition{Status: metav1.ConditionFalse, Reason: encryptionProviderUnused,
-			Message: "no API server has called the provider for at least three minutes; " + unusedAdvice}
-	case provider == nil || !provider.Readiness.Ready || apiServer == nil:
-		return metav1.Condition{Status: metav1.ConditionUnknown, Reason: encryptionNotObserved,
-			Message: "observing writes requires a ready provider and the API server's metrics"}
-	case !provider.HasAnyKey(apiServer.KeyIDHashes):
-		return metav1.Condition{Status: metav1.ConditionFalse, Reason: encryptionProviderUnused,
-			Message: "the API server's metrics show no key from this provider; " + unusedAdvice}
-	case !provider.HasAnyKey(apiServer.WriteKeyIDHashes):
-		return metav1.Condition{Status: metav1.ConditionUnknown, Reason: encryptionNoWrites,
-			Message: "the API server has not encrypted an object with this provider since it loaded its configuration"}
+	var facts metrics.Facts
+	if provider != nil {
+		facts.Provider = &metrics.ProviderFacts{
+			IsReady:     provider.Readiness.Ready,
+			IsUnused:    provider.Usage.IsUnused(),
+			KeyIDHashes: provider.KeyIDHashes(),
+		}
 	}
-	return metav1.Condition{Status: metav1.ConditionTrue, Reason: encryptionObserved,
-		Message: "the API server has encrypted objects with this provider since it loaded its configuration"}
+	if apiServer != nil {
+		facts.APIServer = &metrics.APIServerFacts{
+			KeyIDHashes:              apiServer.KeyIDHashes,
+			WriteKeyIDHashes:         apiServer.WriteKeyIDHashes,
+			PlaintextResources:       apiServer.PlaintextResources,
+			HasUnattributedPlaintext: apiServer.UnattributedPlaintext,
+		}
+	}
+	verdict := metrics.Evaluate(facts)
+	reason, message := describeVerdict(verdict)
+	return metav1.Condition{Status: conditionStatuses[verdict.Result], Reason: reason, Message: message}
+}
+
+var conditionStatuses = map[metrics.Result]metav1.ConditionStatus{
+	metrics.Encrypting:    metav1.ConditionTrue,
+	metrics.NotEncrypting: metav1.ConditionFalse,
+	metrics.Unknown:       metav1.ConditionUnknown,
+}
+
+func describeVerdict(verdict metrics.Verdict) (reason, message string) {
+	const unusedAdvice = "verify that kube-apiserver is running with --encryption-provider-config, and that the file lists this provider"
+	switch verdict.Reason {
+	case metrics.ReasonEncryptedWrites:
+		return encryptionObserved, "the API server has encrypted objects with this provider since it loaded its configuration"
+	case metrics.ReasonPlaintextWrites:
+		return encryptionPlaintext, "the API server writes plaintext: " + strings.Join(verdict.Resources, ", ") +
+			"; list the kms provider first in the EncryptionConfiguration, then rewrite the objects"
+	case metrics.ReasonProviderNotPolled:
+		return encryptionProviderUnused, "no API server has called the provider for at least three minutes; " + unusedAdvice
+	case metrics.ReasonKeyNotLoaded:
+		return encryptionProviderUnused, "the API server's metrics show no key from this provider; " + unusedAdvice
+	case metrics.ReasonNoEncryptedWrites:
+		return encryptionNoWrites, "the API server has not encrypted an object with this provider since it loaded its configuration"
+	case metrics.ReasonUnattributedPlaintext:
+		return encryptionUnattributed, "the API server has made both encrypted and plaintext writes, and does not count them by " +
+			"resource; run 'bao-kms-manager evidence' to check the stored data"
+	}
+	return encryptionNotObserved, "observing writes requires a ready provider and the API server's metrics"
 }

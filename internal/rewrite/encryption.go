@@ -18,10 +18,22 @@ var ErrPlaintextWrites = errors.New("the API server writes plaintext, so a rewri
 // after a write, so the guard reads them again after the first writes of each resource.
 type encryptionGuard struct {
 	tracker metrics.WriteTracker
-	// plaintext lists the resources that the API server is known to write in plaintext.
-	plaintext []string
+	// facts is the result of the last scrape.
+	facts metrics.APIServerFacts
 	// checked is the last resource whose first writes were checked.
 	checked string
+}
+
+// evaluate returns the verdict for the given resources. A rewrite has no access to a provider, so it
+// accepts any that the API server lists.
+func (g *encryptionGuard) evaluate(resources ...string) metrics.Verdict {
+	server := g.facts
+	server.PlaintextResources = slices.DeleteFunc(slices.Clone(server.PlaintextResources),
+		func(resource string) bool { return !slices.Contains(resources, resource) })
+	return metrics.Evaluate(metrics.Facts{
+		Provider:  &metrics.ProviderFacts{IsReady: true, KeyIDHashes: server.KeyIDHashes},
+		APIServer: &server,
+	})
 }
 
 // EnforceEncryption makes later Rewrite calls return ErrPlaintextWrites if the API server is
@@ -33,8 +45,8 @@ func (r *Rewriter) EnforceEncryption(ctx context.Context) (hasProvider bool, err
 		return false, err
 	}
 	r.guard = &encryptionGuard{}
-	r.guard.plaintext = r.guard.tracker.Update(snapshot)
-	return len(snapshot.KeyIDHashes) > 0, nil
+	r.guard.facts = r.guard.tracker.Update(snapshot)
+	return r.guard.evaluate().Reason != metrics.ReasonKeyNotLoaded, nil
 }
 
 // HasKey reports whether keyIDHash, in base64url, identifies the current key of one of the API
@@ -61,18 +73,17 @@ func (r *Rewriter) checkEncryption(ctx context.Context) error {
 		return nil
 	}
 	resource := r.progress.Resource.String()
+	resources := []string{resource}
 	if r.hasUncheckedWrites() {
 		snapshot, err := r.readEncryptionMetrics(ctx)
 		if err != nil {
 			return err
 		}
-		r.guard.plaintext, r.guard.checked = r.guard.tracker.Update(snapshot), resource
+		r.guard.facts, r.guard.checked = r.guard.tracker.Update(snapshot), resource
 		// Before the first write, plaintext without a resource name could be an intentional exclusion.
-		if slices.Contains(r.guard.plaintext, metrics.UnknownResource) {
-			return ErrPlaintextWrites
-		}
+		resources = append(resources, metrics.UnknownResource)
 	}
-	if slices.Contains(r.guard.plaintext, resource) {
+	if r.guard.evaluate(resources...).Reason == metrics.ReasonPlaintextWrites {
 		return ErrPlaintextWrites
 	}
 	return nil

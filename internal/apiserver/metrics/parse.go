@@ -1,5 +1,5 @@
-// Package metrics derives a kube-apiserver's encryption state from its Prometheus metrics,
-// for the node reporter and the doctor command. It does not depend on a Kubernetes client.
+// Package metrics parses a kube-apiserver's Prometheus metrics, and decides in Evaluate whether the
+// API server encrypts its writes. Both binaries link it, so it imports no Kubernetes package.
 //
 // Timestamps in the metrics come from the API server's clock and are compared only with each other.
 // See docs/design/observability.md.

@@ -47,13 +47,25 @@ func countOperations(f *dto.MetricFamily) map[string]operations {
 	return resources
 }
 
-// HasReloaded reports whether the API server has loaded a changed EncryptionConfiguration since it
-// started. A reload does not reset the write counters.
-func (s *Snapshot) HasReloaded() bool { return s.reloadedAt != 0 }
+// Facts returns the facts that a single scrape shows. A reload does not reset the write counters,
+// so plaintext writes are undated if the API server has reloaded its EncryptionConfiguration.
+func (s *Snapshot) Facts() APIServerFacts {
+	facts := APIServerFacts{
+		KeyIDHashes:              s.KeyIDHashes,
+		WriteKeyIDHashes:         s.WriteKeyIDHashes,
+		HasUnattributedPlaintext: s.hasUnattributedPlaintext(),
+	}
+	if s.reloadedAt == 0 {
+		facts.PlaintextResources = s.plaintextResources()
+	} else {
+		facts.UndatedPlaintextResources = s.plaintextResources()
+	}
+	return facts
+}
 
-// PlaintextResources returns the sorted names of the resources that should be encrypted but were
+// plaintextResources returns the sorted names of the resources that should be encrypted but were
 // written in plaintext at any time since the API server started.
-func (s *Snapshot) PlaintextResources() []string {
+func (s *Snapshot) plaintextResources() []string {
 	var names []string
 	for resource, counts := range s.resources {
 		if counts.plaintextWrites > 0 && s.isEncryptionExpected(resource) {
@@ -64,10 +76,11 @@ func (s *Snapshot) PlaintextResources() []string {
 	return names
 }
 
-// HasUnattributedPlaintext reports whether the API server counted plaintext writes without naming
-// their resource.
-func (s *Snapshot) HasUnattributedPlaintext() bool {
-	return s.resources[UnknownResource].plaintextWrites > 0
+// hasUnattributedPlaintext reports whether the API server counted plaintext writes and names no
+// resource at all. One that names resources omits the name only for its internal writes, such as
+// IP address allocations, which cannot be Secrets.
+func (s *Snapshot) hasUnattributedPlaintext() bool {
+	return len(s.resources) == 1 && s.resources[UnknownResource].plaintextWrites > 0
 }
 
 // isEncryptionExpected distinguishes faults from resources that the configuration intentionally
@@ -96,10 +109,10 @@ type WriteTracker struct {
 	modes    map[string]writeMode
 }
 
-// Update records s and returns the subset of s.PlaintextResources that the loaded configuration is
-// known to write in plaintext. A resource stays in the result until the API server encrypts it,
-// reloads the configuration or restarts.
-func (t *WriteTracker) Update(s *Snapshot) []string {
+// Update records s and returns its facts. A resource is in PlaintextResources from a plaintext write
+// under the loaded configuration until the API server encrypts it, reloads or restarts. Undated
+// writes are omitted, because a later call reports the resource if they continue.
+func (t *WriteTracker) Update(s *Snapshot) APIServerFacts {
 	if s.startedAt != t.previous.startedAt {
 		*t = WriteTracker{}
 	}
@@ -109,7 +122,10 @@ func (t *WriteTracker) Update(s *Snapshot) []string {
 		modes[resource] = nextWriteMode(t.modes[resource], t.previous.resources[resource], counts, reloaded)
 	}
 	t.previous, t.modes = *s, modes
-	return slices.DeleteFunc(s.PlaintextResources(), func(resource string) bool { return modes[resource] != modePlaintext })
+	facts := s.Facts()
+	facts.PlaintextResources = slices.DeleteFunc(s.plaintextResources(), func(resource string) bool { return modes[resource] != modePlaintext })
+	facts.UndatedPlaintextResources = nil
+	return facts
 }
 
 // nextWriteMode relies on the fact that one configuration writes a resource in only one way. A write

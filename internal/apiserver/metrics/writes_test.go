@@ -2,6 +2,7 @@ package metrics
 
 import (
 	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -61,8 +62,25 @@ func TestPlaintextResources(t *testing.T) {
 		"no resource label":           {writeCounters("", 1, 0), UnknownResource},
 		"no label, with an exclusion": {writeCounters("", 1, 1) + statusSample("p", keyOne, 9) + writeSample("p", keyOne, 5), ""},
 	} {
-		if got := strings.Join(mustParse(t, 1, c.samples).PlaintextResources(), ","); got != c.want {
-			t.Errorf("%s: PlaintextResources() = %q, want %q", name, got, c.want)
+		if got := strings.Join(mustParse(t, 1, c.samples).Facts().PlaintextResources, ","); got != c.want {
+			t.Errorf("%s: PlaintextResources = %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+func TestFactsOfUnattributedAndUndatedPlaintext(t *testing.T) {
+	for name, c := range map[string]struct {
+		samples string
+		want    APIServerFacts
+	}{
+		"no resource labels, encrypted": {writeCounters("", 0, 1), APIServerFacts{}},
+		"no resource labels, plaintext": {writeCounters("", 1, 0),
+			APIServerFacts{PlaintextResources: []string{UnknownResource}, HasUnattributedPlaintext: true}},
+		"reload":        {writeCounters("secrets", 1, 0) + reloadSample("success", 5), APIServerFacts{UndatedPlaintextResources: []string{"secrets"}}},
+		"failed reload": {writeCounters("secrets", 1, 0) + reloadSample("failure", 5), APIServerFacts{PlaintextResources: []string{"secrets"}}},
+	} {
+		if got := mustParse(t, 1, c.samples).Facts(); !reflect.DeepEqual(got, c.want) {
+			t.Errorf("%s: Facts() = %+v, want %+v", name, got, c.want)
 		}
 	}
 }
@@ -85,8 +103,8 @@ func TestWriteTrackerFollowsReloadsAndRestarts(t *testing.T) {
 		{"restart followed by a plaintext write", 50, 0, 1, 0, true},
 	} {
 		s := mustParse(t, step.startedAt, reloadSample("success", step.reloadedAt)+writeCounters("secrets", step.plaintext, step.encrypted))
-		if got := tracker.Update(s); slices.Contains(got, "secrets") != step.wantFault {
-			t.Errorf("%s: Update() = %q, want fault %t", step.name, got, step.wantFault)
+		if got := tracker.Update(s).PlaintextResources; slices.Contains(got, "secrets") != step.wantFault {
+			t.Errorf("%s: PlaintextResources = %q, want fault %t", step.name, got, step.wantFault)
 		}
 	}
 }
@@ -98,7 +116,7 @@ func FuzzParse(f *testing.F) {
 		if err != nil {
 			return
 		}
-		for _, name := range new(WriteTracker).Update(s) {
+		for _, name := range new(WriteTracker).Update(s).PlaintextResources {
 			if name != UnknownResource && !resourceName.MatchString(name) {
 				t.Errorf("invalid resource name %q", name)
 			}

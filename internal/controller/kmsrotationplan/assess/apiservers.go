@@ -6,26 +6,44 @@ import (
 	"slices"
 
 	"github.com/baokms/baokms/api/report"
+	"github.com/baokms/baokms/internal/apiserver/metrics"
 )
 
 // This file contains the rules for the APIServersAgree condition, which compares API server metrics
 // with provider reports.
 
+// evaluateEncryption returns the verdict on the node's API server.
+func (n *node) evaluateEncryption() metrics.Verdict {
+	var facts metrics.Facts
+	if n.hasValidReport() {
+		facts.Provider = &metrics.ProviderFacts{
+			IsReady:     n.status.Ready,
+			IsUnused:    n.report.Usage.IsUnused(),
+			KeyIDHashes: n.report.KeyIDHashes(),
+		}
+	}
+	if n.apiServer != nil {
+		facts.APIServer = &metrics.APIServerFacts{
+			KeyIDHashes:              n.apiServer.KeyIDHashes,
+			WriteKeyIDHashes:         n.apiServer.WriteKeyIDHashes,
+			PlaintextResources:       n.apiServer.PlaintextResources,
+			HasUnattributedPlaintext: n.apiServer.UnattributedPlaintext,
+		}
+	}
+	return metrics.Evaluate(facts)
+}
+
+// nodesWithVerdict returns the names of the nodes whose verdict has one of the given reasons.
+func (e *evaluation) nodesWithVerdict(reasons ...metrics.Reason) []string {
+	return e.nodeNames(func(n *node) bool { return slices.Contains(reasons, n.evaluateEncryption().Reason) })
+}
+
 // providerUnused matches if no API server uses a node's provider.
 func providerUnused(e *evaluation) (reason, message string) {
 	return ReasonProviderUnused, sentenceEndingIn("The API server is not using the provider on",
-		e.nodeNames((*node).isProviderUnused),
+		e.nodesWithVerdict(metrics.ReasonProviderNotPolled, metrics.ReasonKeyNotLoaded),
 		"Secrets might be stored unencrypted. Verify that kube-apiserver is running with "+
 			"--encryption-provider-config, and that the file lists this provider.")
-}
-
-// isProviderUnused reports whether the provider receives no calls, or is ready although the API
-// server has none of its keys.
-func (n *node) isProviderUnused() bool {
-	if !n.hasValidReport() {
-		return false
-	}
-	return n.report.Usage.IsUnused() || n.status.Ready && n.apiServer != nil && !n.report.HasAnyKey(n.apiServer.KeyIDHashes)
 }
 
 // plaintextWrites matches if an API server stores resources unencrypted, in which case a rewrite
@@ -33,8 +51,8 @@ func (n *node) isProviderUnused() bool {
 func plaintextWrites(e *evaluation) (reason, message string) {
 	var names []string
 	for _, n := range e.nodes {
-		if n.apiServer != nil && len(n.apiServer.PlaintextResources) > 0 {
-			names = append(names, fmt.Sprintf("%s (%s)", n.name, sanitizeText(formatList(n.apiServer.PlaintextResources))))
+		if verdict := n.evaluateEncryption(); verdict.Reason == metrics.ReasonPlaintextWrites {
+			names = append(names, fmt.Sprintf("%s (%s)", n.name, sanitizeText(formatList(verdict.Resources))))
 		}
 	}
 	return ReasonPlaintextWrites, sentenceEndingIn("Do not rewrite yet. The API server writes plaintext on", names,
@@ -126,11 +144,15 @@ func duplicateAPIServer(e *evaluation) (reason, message string) {
 	return "", ""
 }
 
-// hasEncrypted reports whether the node's API server has written with the provider since it loaded
-// its configuration.
-func (n *node) hasEncrypted() bool {
-	return n.apiServer != nil && n.report.HasAnyKey(n.apiServer.WriteKeyIDHashes)
+// unattributedPlaintext matches if an API server's metrics cannot show whether its plaintext writes
+// are intended. This also happens on healthy clusters, so it must not stop the settle timer.
+func unattributedPlaintext(e *evaluation) (reason, message string) {
+	return ReasonUnattributedPlaintext,
+		sentenceEndingIn("The API server has made both encrypted and plaintext writes, and does not count them by resource, on",
+			e.nodesWithVerdict(metrics.ReasonUnattributedPlaintext), "Run `kubectl baokms evidence` to check the stored data.")
 }
+
+func (n *node) isEncrypting() bool { return n.evaluateEncryption().Result == metrics.Encrypting }
 
 // findVerifiedConfiguration returns the hash of an EncryptionConfiguration with which an API server
 // has written through the provider, or "". A plaintext write discards the proof.
@@ -139,7 +161,7 @@ func (e *evaluation) findVerifiedConfiguration() string {
 		return ""
 	}
 	for _, n := range e.nodes {
-		if n.hasEncrypted() && n.apiServer.ConfigurationHash != "" {
+		if n.isEncrypting() && n.apiServer.ConfigurationHash != "" {
 			return n.apiServer.ConfigurationHash
 		}
 	}
@@ -151,7 +173,7 @@ func (e *evaluation) findVerifiedConfiguration() string {
 // every object.
 func noEncryptedWrites(e *evaluation) (reason, message string) {
 	unverified := e.nodeNames(func(n *node) bool {
-		return !n.hasEncrypted() && (e.verifiedConfiguration == "" || n.apiServer.ConfigurationHash != e.verifiedConfiguration)
+		return !n.isEncrypting() && (e.verifiedConfiguration == "" || n.apiServer.ConfigurationHash != e.verifiedConfiguration)
 	})
 	return ReasonNoEncryptedWrites,
 		sentenceEndingIn("No write through this provider was observed with the EncryptionConfiguration on", unverified,

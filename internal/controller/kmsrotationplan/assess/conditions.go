@@ -85,6 +85,7 @@ var (
 		unknownIf(notConverged),
 		unknownIf(metricsUnavailable),
 		unknownIf(duplicateAPIServer),
+		unknownIf(unattributedPlaintext),
 		unknownIf(noEncryptedWrites),
 		trueIf(activeKeyInUse),
 	)
@@ -158,14 +159,15 @@ const (
 	ReasonRotationPending = "RotationPending" // a version is awaiting promotion on a node
 	ReasonKeysDiffer      = "KeysDiffer"      // the nodes encrypt with different keys
 
-	ReasonActiveKeyInUse       = "ActiveKeyInUse"       // every API server uses the nodes' active key
-	ReasonPlaintextWrites      = "PlaintextWrites"      // an API server stores resources unencrypted
-	ReasonProviderUnused       = "ProviderUnused"       // no API server polls a node's provider
-	ReasonNoEncryptedWrites    = "NoEncryptedWrites"    // an API server has not written with the provider
-	ReasonOtherKeyInUse        = "OtherKeyInUse"        // an API server uses a different key
-	ReasonConfigurationsDiffer = "ConfigurationsDiffer" // the API servers have different EncryptionConfigurations
-	ReasonMetricsUnavailable   = "MetricsUnavailable"   // an API server's metrics are unavailable
-	ReasonDuplicateAPIServer   = "DuplicateAPIServer"   // two reporters read the same API server
+	ReasonActiveKeyInUse        = "ActiveKeyInUse"        // every API server uses the nodes' active key
+	ReasonPlaintextWrites       = "PlaintextWrites"       // an API server stores resources unencrypted
+	ReasonProviderUnused        = "ProviderUnused"        // no API server polls a node's provider
+	ReasonNoEncryptedWrites     = "NoEncryptedWrites"     // an API server has not written with the provider
+	ReasonUnattributedPlaintext = "UnattributedPlaintext" // an API server wrote plaintext of unknown resources
+	ReasonOtherKeyInUse         = "OtherKeyInUse"         // an API server uses a different key
+	ReasonConfigurationsDiffer  = "ConfigurationsDiffer"  // the API servers have different EncryptionConfigurations
+	ReasonMetricsUnavailable    = "MetricsUnavailable"    // an API server's metrics are unavailable
+	ReasonDuplicateAPIServer    = "DuplicateAPIServer"    // two reporters read the same API server
 
 	ReasonSettled      = "Settled"      // continuously converged for settleTime
 	ReasonSettling     = "Settling"     // converged for less than settleTime

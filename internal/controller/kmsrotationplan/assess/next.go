@@ -215,7 +215,7 @@ func (e *evaluation) rewriteStep() *v1alpha1.NextStep {
 		return e.afterGracePeriod(newRepairStep(cause, v1alpha1.ActionRewrite, manual))
 	case ReasonNoEncryptedWrites:
 		return newOperatorStep(cause, v1alpha1.ActionConfirmEncryption, confirmEncryptionCommand)
-	case ReasonNoMigrationAPI, ReasonMetricsUnavailable, ReasonDuplicateAPIServer:
+	case ReasonNoMigrationAPI, ReasonMetricsUnavailable, ReasonDuplicateAPIServer, ReasonUnattributedPlaintext:
 		return newOperatorStep(cause, v1alpha1.ActionRewrite, manual)
 	case ReasonInsufficientSpace:
 		return newRepairStep(cause, v1alpha1.ActionRewrite, manual)

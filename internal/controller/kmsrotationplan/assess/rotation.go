@@ -185,7 +185,7 @@ func settleTimeElapsed(e *evaluation) (reason, message string) {
 	message = fmt.Sprintf("%s converged at %s, and the settle time of %s has elapsed. Encrypted objects can be rewritten now.",
 		e.formatAllNodes(), formatTime(e.convergedSince.Time), e.settleTime)
 	if !e.isTrue(v1alpha1.ConditionAPIServersAgree) {
-		message = joinSentences(message, "Encrypted writes were not observed on every API server; see APIServersAgree.")
+		message = joinSentences(message, "Encryption was not confirmed on every API server; see APIServersAgree.")
 	}
 	return ReasonSettled, message
 }

@@ -2,7 +2,6 @@ package doctor
 
 import (
 	"context"
-	"slices"
 	"strings"
 	"time"
 
@@ -18,6 +17,7 @@ const (
 	reasonConfigNotLoaded   = "encryption_config_not_loaded"
 	reasonPlaintextWrites   = "plaintext_writes"
 	reasonNoEncryptedWrites = "no_encrypted_writes"
+	reasonUnattributed      = "unattributed_plaintext"
 )
 
 const (
@@ -52,7 +52,7 @@ func checkAPIServerUsage(_ context.Context, e *checkEnv) report.Check {
 // because a KMS v2 provider is not called for individual writes.
 func checkAPIServerWrites(ctx context.Context, e *checkEnv) report.Check {
 	if e.opts.APIServerMetrics == "" {
-		return newSkip("unknown whether writes are encrypted: pass --api-server-metrics")
+		return newSkip("pass --api-server-metrics to check whether writes are encrypted")
 	}
 	in, err := openInput(e.opts.APIServerMetrics)
 	if err != nil {
@@ -68,42 +68,64 @@ func checkAPIServerWrites(ctx context.Context, e *checkEnv) report.Check {
 }
 
 func (e *checkEnv) diagnoseWrites(ctx context.Context, snapshot *metrics.Snapshot) report.Check {
-	plaintext := strings.Join(snapshot.PlaintextResources(), ", ")
+	apiServer := snapshot.Facts()
 	// Counters survive a reload. Only the loaded file shows whether plaintext writes have ended.
 	isFileLoaded := e.encryption != nil && e.encryption.hash == snapshot.ConfigurationHash
-	isIdentityFirst := isFileLoaded && checkEncryptionIdentity(ctx, e).Reason == reasonIdentityFirst
-	switch {
-	case !slices.ContainsFunc(snapshot.KeyIDHashes, e.isOwnKey):
-		return newFailure(reasonProviderUnused, "the API server's metrics show no key from this provider", unusedAdvice)
-	case plaintext != "" && (!snapshot.HasReloaded() || isIdentityFirst):
-		return newFailure(reasonPlaintextWrites, "the API server writes plaintext: "+plaintext,
-			"list the kms provider first in the EncryptionConfiguration, then rewrite the objects")
-	case e.encryption != nil && snapshot.ConfigurationHash != "" && !isFileLoaded:
+	if isFileLoaded {
+		if checkEncryptionIdentity(ctx, e).Reason == reasonIdentityFirst {
+			apiServer.PlaintextResources = append(apiServer.PlaintextResources, apiServer.UndatedPlaintextResources...)
+		}
+		apiServer.UndatedPlaintextResources = nil
+	}
+	verdict := metrics.Evaluate(metrics.Facts{Provider: e.providerFacts(), APIServer: &apiServer})
+	isOtherFileLoaded := e.encryption != nil && snapshot.ConfigurationHash != "" && !isFileLoaded
+	if isOtherFileLoaded && verdict.Result != metrics.NotEncrypting {
 		return newFailure(reasonConfigNotLoaded, "the API server has loaded a different EncryptionConfiguration",
 			"allow a minute for an automatic reload; otherwise check --encryption-provider-config and the kube-apiserver log")
-	case plaintext != "" && !isFileLoaded:
+	}
+	return describeVerdict(verdict)
+}
+
+// providerFacts describes the running provider, which is ready because socketKMS has passed.
+func (e *checkEnv) providerFacts() *metrics.ProviderFacts {
+	facts := &metrics.ProviderFacts{
+		IsReady:     true,
+		IsUnused:    e.running.usage != nil && e.running.usage.State() == report.UsageUnused,
+		KeyIDHashes: []string{identity.Hash(e.running.keyID)},
+	}
+	if e.registry != nil {
+		for _, entry := range e.registry.Entries() {
+			facts.KeyIDHashes = append(facts.KeyIDHashes, entry.Binding.KeyIDHash())
+		}
+	}
+	return facts
+}
+
+// describeVerdict words a verdict. An unknown verdict is a warning if the administrator can get an
+// answer by running the command again.
+func describeVerdict(verdict metrics.Verdict) report.Check {
+	resources := strings.Join(verdict.Resources, ", ")
+	switch verdict.Reason {
+	case metrics.ReasonEncryptedWrites:
+		return newPass("the API server has encrypted objects with this provider since it loaded its configuration")
+	case metrics.ReasonPlaintextWrites:
+		return newFailure(reasonPlaintextWrites, "the API server writes plaintext: "+resources,
+			"list the kms provider first in the EncryptionConfiguration, then rewrite the objects")
+	case metrics.ReasonProviderNotPolled:
+		return newFailure(reasonProviderUnused, "no API server has called the provider for at least three minutes", unusedAdvice)
+	case metrics.ReasonKeyNotLoaded:
+		return newFailure(reasonProviderUnused, "the API server's metrics show no key from this provider", unusedAdvice)
+	case metrics.ReasonUndatedPlaintext:
 		return newWarning(reasonPlaintextWrites,
-			"the API server wrote plaintext either before or after its last configuration reload: "+plaintext,
+			"the API server wrote plaintext either before or after its last configuration reload: "+resources,
 			"also pass --encryption-config; before Kubernetes 1.34, restart kube-apiserver to reset its counters")
-	case !slices.ContainsFunc(snapshot.WriteKeyIDHashes, e.isOwnKey):
+	case metrics.ReasonNoEncryptedWrites:
 		return newWarning(reasonNoEncryptedWrites,
 			"the API server has not encrypted an object with this provider since it loaded its configuration",
 			"create or update a Secret through this API server, then run this command again with new metrics")
-	case snapshot.HasUnattributedPlaintext():
-		return newSkip("unknown: the API server has made both encrypted and plaintext writes, and does not count them by resource")
 	}
-	return newPass("the API server has encrypted objects with this provider since it loaded its configuration")
-}
-
-// isOwnKey reports whether hash identifies a version of this provider's key. After a promotion, the
-// API server uses the previous version until its next Status call.
-func (e *checkEnv) isOwnKey(hash string) bool {
-	if e.registry != nil {
-		for _, entry := range e.registry.Entries() {
-			if entry.Binding.KeyIDHash() == hash {
-				return true
-			}
-		}
-	}
-	return hash == identity.Hash(e.running.keyID)
+	// Both sources were read, so the remaining reason is ReasonUnattributedPlaintext.
+	return newUnknown(reasonUnattributed,
+		"the API server has made both encrypted and plaintext writes, and does not count them by resource",
+		"run 'bao-kms-manager evidence' to check the stored data")
 }

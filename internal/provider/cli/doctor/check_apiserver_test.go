@@ -10,6 +10,9 @@ import (
 	"time"
 
 	"github.com/baokms/baokms/api/report"
+	"github.com/baokms/baokms/internal/apiserver/metrics"
+	"github.com/baokms/baokms/internal/apiserver/metrics/metricstest"
+	"github.com/baokms/baokms/internal/identity"
 	"github.com/baokms/baokms/internal/provider/status"
 )
 
@@ -70,7 +73,8 @@ func TestAPIServerWrites(t *testing.T) {
 		{"encrypting", encrypted, "", report.Pass, ""},
 		{"plaintext", polled + plaintext, "", report.Fail, reasonPlaintextWrites},
 		{"plaintext of unknown age", encrypted + plaintext + reloaded, kmsFirst, report.Warn, reasonPlaintextWrites},
-		{"plaintext of an unknown resource", encrypted + strings.Replace(plaintext, `resource="secrets",`, "", 1), "", report.Skip, ""},
+		{"plaintext of an unknown resource", encrypted + strings.Replace(plaintext, `resource="secrets",`, "", 1), "",
+			report.Unknown, reasonUnattributed},
 		{"broken by a reload", polled + plaintext + reloaded + loaded(identityFirst), identityFirst, report.Fail, reasonPlaintextWrites},
 		{"repaired by a reload", encrypted + plaintext + reloaded + loaded(kmsFirst), kmsFirst, report.Pass, ""},
 		{"file not loaded", polled + loaded(identityFirst), kmsFirst, report.Fail, reasonConfigNotLoaded},
@@ -82,6 +86,27 @@ func TestAPIServerWrites(t *testing.T) {
 		}
 		if got := checkAPIServerWrites(t.Context(), e); got.Result != c.result || got.Reason != c.reason {
 			t.Errorf("%s: got %+v, want %s %s", c.name, got, c.result, c.reason)
+		}
+	}
+}
+
+func TestDoctorAgreesWithEncryptionScenarios(t *testing.T) {
+	const keyID = "a key"
+	answers := map[report.Result]metrics.Result{
+		report.Pass: metrics.Encrypting, report.Fail: metrics.NotEncrypting, report.Warn: metrics.Unknown, report.Unknown: metrics.Unknown,
+	}
+	for _, scenario := range metricstest.Scenarios(t, identity.Hash(keyID)) {
+		snapshot, err := metrics.Parse(strings.NewReader(scenario.Metrics))
+		if err != nil {
+			t.Fatal(err)
+		}
+		e := &checkEnv{running: &providerStatus{keyID: keyID, usage: &status.Usage{Called: true}}}
+		if got := e.diagnoseWrites(t.Context(), snapshot); answers[got.Result] != scenario.Want {
+			t.Errorf("%s: got %+v, want %s", scenario.Name, got, scenario.Want)
+		}
+		e.running.usage.Idle = 3 * time.Minute
+		if got := e.diagnoseWrites(t.Context(), snapshot); got.Result != report.Fail {
+			t.Errorf("%s, but the API server stopped calling the provider: got %+v, want a failure", scenario.Name, got)
 		}
 	}
 }

@@ -36,6 +36,11 @@ func newSkipBlockedBy(ids ...string) report.Check {
 	return report.Check{Result: report.Skip, SkippedBecause: ids}
 }
 
+// newUnknown returns the result of a check that ran but got no answer.
+func newUnknown(reason, message, nextStep string) report.Check {
+	return report.Check{Result: report.Unknown, Reason: reason, Message: message, NextStep: nextStep}
+}
+
 func newWarning(reason, message, nextStep string) report.Check {
 	return report.Check{Result: report.Warn, Reason: reason, Message: message, NextStep: nextStep}
 }

@@ -141,6 +141,11 @@ spec:
                     maxItems: 16
                     type: array
                     x-kubernetes-list-type: atomic
+                  unattributedPlaintext:
+                    description: |-
+                      UnattributedPlaintext is true if the API server has written plaintext since it started, and
+                      does not count writes by resource, as before Kubernetes 1.32.
+                    type: boolean
                   writeKeyIDHashes:
                     description: |-
                       WriteKeyIDHashes is the subset of keyIDHashes whose provider has encrypted an object since

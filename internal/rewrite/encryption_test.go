@@ -1,0 +1,69 @@
+package rewrite
+
+import (
+	"errors"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/client-go/rest"
+
+	"github.com/baokms/baokms/internal/apiserver/metrics"
+	"github.com/baokms/baokms/internal/apiserver/metrics/metricstest"
+	"github.com/baokms/baokms/internal/identity"
+)
+
+// A negative verdict stops the rewrite or causes the warning about a missing provider. No other
+// verdict does either.
+func TestRewriteAgreesWithEncryptionScenarios(t *testing.T) {
+	for _, scenario := range metricstest.Scenarios(t, identity.Hash("a key")) {
+		t.Run(scenario.Name, func(t *testing.T) {
+			server := httptest.NewServer(serveOneSecret(scenario.Metrics))
+			defer server.Close()
+			r, err := New(&rest.Config{Host: server.URL}, Options{})
+			if err != nil {
+				t.Fatal(err)
+			}
+			inventory, err := r.ListObjects(t.Context(), schema.GroupVersionResource{Version: "v1", Resource: "secrets"})
+			if err != nil {
+				t.Fatal(err)
+			}
+			hasProvider, err := r.EnforceEncryption(t.Context())
+			if err != nil {
+				t.Fatal(err)
+			}
+			var wantErr error
+			if scenario.WritesPlaintextSecrets {
+				wantErr = ErrPlaintextWrites
+			}
+			progress, err := r.Rewrite(t.Context(), inventory)
+			if !errors.Is(err, wantErr) || err == nil && progress.Written != 1 {
+				t.Errorf("Rewrite() = %+v, %v; want error %v", progress, err, wantErr)
+			}
+			if isNegative := err != nil || !hasProvider; isNegative != (scenario.Want == metrics.NotEncrypting) {
+				t.Errorf("hasProvider = %t and error = %v, but the verdict is %s", hasProvider, err, scenario.Want)
+			}
+		})
+	}
+}
+
+// serveOneSecret simulates an API server that stores every patch of its only Secret.
+func serveOneSecret(metricsText string) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		switch {
+		case r.URL.Path == "/metrics":
+			w.Header().Set("Content-Type", "text/plain")
+			_, _ = io.WriteString(w, metricsText)
+		case r.Method == http.MethodPost:
+			_, _ = io.WriteString(w, `{"kind": "SelfSubjectAccessReview", "apiVersion": "authorization.k8s.io/v1", "status": {"allowed": true}}`)
+		case strings.HasSuffix(r.URL.Path, "/secrets"):
+			_, _ = io.WriteString(w, `{"kind": "SecretList", "apiVersion": "v1", "items": [{"metadata": {"name": "a", "resourceVersion": "1"}}]}`)
+		default:
+			_, _ = io.WriteString(w, `{"kind": "Secret", "apiVersion": "v1", "metadata": {"name": "a", "resourceVersion": "2"}}`)
+		}
+	}
+}
