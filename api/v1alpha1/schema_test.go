@@ -22,7 +22,7 @@ var freeFormFields = regexp.MustCompile(`^\.spec\.(nodes\.selector\.matchLabels|
 // server-side apply.
 func TestCRDSchemasFollowAPIConventions(t *testing.T) {
 	files, err := filepath.Glob("../../config/crd/bases/*.yaml")
-	files = append(files, "../../config/openbao-base/kms.baokms.io_openbaoclusters.yaml")
+	files = append(files, "../../config/crd/openbao/kms.baokms.io_openbaoclusters.yaml")
 	if err != nil || len(files) != 3 {
 		t.Fatalf("found %d CRDs (error %v), want 3", len(files), err)
 	}

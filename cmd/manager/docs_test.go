@@ -33,7 +33,7 @@ const (
 
 var crdsByPage = map[string][]string{
 	managerDoc: {"crd/bases/kms.baokms.io_kmsrotationplans.yaml", "crd/bases/kms.baokms.io_kmsnodereports.yaml"},
-	openbaoDoc: {"openbao-base/kms.baokms.io_openbaoclusters.yaml"},
+	openbaoDoc: {"crd/openbao/kms.baokms.io_openbaoclusters.yaml"},
 }
 
 // readPage returns a page followed by the task guides in the directory of the same name.

@@ -1,4 +1,4 @@
-# The CRDs of the manager and the node reporters. The OpenBaoCluster CRD is in ../openbao-base.
+# The CRDs of the manager and the node reporters. ../openbao-base installs the one in ./openbao.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:

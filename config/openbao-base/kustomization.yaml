@@ -13,7 +13,7 @@ commonAnnotations:
   argocd.argoproj.io/sync-options: Delete=false,Prune=false
   kustomize.toolkit.fluxcd.io/prune: disabled
 resources:
-  - kms.baokms.io_openbaoclusters.yaml
+  - ../crd/openbao
   - namespace.yaml
   - token-review.yaml
   - author-policy.yaml

@@ -3,15 +3,15 @@
 {{- $context := dict "root" . "name" "bao-kms-openbao" }}
 {{- /* OpenBao keeps running after an uninstall, so the objects that it needs are always kept. */}}
 {{- $keep := dict "helm.sh/resource-policy" "keep" "argocd.argoproj.io/sync-options" "Delete=false,Prune=false" }}
-{{- $base := list "token-review" "author-policy" "deletion-policy" }}
+{{- $base := list "openbao-base/token-review" "openbao-base/author-policy" "openbao-base/deletion-policy" }}
 {{- if .Values.crds.install }}
-{{- $base = append $base "kms.baokms.io_openbaoclusters" }}
+{{- $base = append $base "crd/openbao/kms.baokms.io_openbaoclusters" }}
 {{- end }}
 {{- if and $values.createNamespace (ne $values.namespace .Release.Namespace) }}
-{{- $base = append $base "namespace" }}
+{{- $base = append $base "openbao-base/namespace" }}
 {{- end }}
 {{- range $base }}
-{{- include "baokms.renderManifest" (merge (dict "file" (printf "files/openbao-base/%s.yaml" .) "annotations" $keep) $context) }}
+{{- include "baokms.renderManifest" (merge (dict "file" (printf "files/%s.yaml" .) "annotations" $keep) $context) }}
 {{- end }}
 {{- if $values.serviceMonitor.enabled }}
 {{- include "baokms.renderManifest" (merge (dict "file" "files/openbao/prometheus/service-monitor.yaml" "labels" $values.serviceMonitor.labels) $context) }}

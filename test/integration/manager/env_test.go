@@ -119,7 +119,7 @@ func newEnvironment(etcd *framework.Etcd, api *framework.APIServer) (*environmen
 	}
 	// InstallCRDs waits until the API server serves the CRDs.
 	crds, err := envtest.InstallCRDs(api.RESTConfig(), envtest.CRDInstallOptions{
-		Paths:              []string{filepath.Join(e.root, "config", "crd", "bases"), filepath.Join(e.root, "config", "openbao-base")},
+		Paths:              []string{filepath.Join(e.root, "config", "crd", "bases"), filepath.Join(e.root, "config", "crd", "openbao")},
 		ErrorIfPathMissing: true,
 	})
 	if err != nil {

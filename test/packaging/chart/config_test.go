@@ -21,7 +21,7 @@ var copiedManifests = []string{
 	"remote-reporters/remote-reporters.yaml",
 	"openbao/role.yaml", "openbao/binding.yaml", "openbao/user-roles.yaml", "openbao/controller-policy.yaml",
 	"openbao/deployment.yaml", "openbao/service.yaml", "openbao/prometheus/service-monitor.yaml",
-	"openbao-base/kms.baokms.io_openbaoclusters.yaml", "openbao-base/namespace.yaml", "openbao-base/token-review.yaml",
+	"crd/openbao/kms.baokms.io_openbaoclusters.yaml", "openbao-base/namespace.yaml", "openbao-base/token-review.yaml",
 	"openbao-base/author-policy.yaml", "openbao-base/deletion-policy.yaml",
 }
 

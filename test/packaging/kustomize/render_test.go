@@ -50,6 +50,7 @@ func TestRenderedObjects(t *testing.T) {
 			"ValidatingAdmissionPolicy bao-kms-remote-reporters", "ValidatingAdmissionPolicyBinding bao-kms-remote-reporters",
 		}, managerObjects...)},
 		{"reporter", []string{reporter, "ClusterRole bao-kms-node-reporter-metrics", "ClusterRoleBinding bao-kms-node-reporter-metrics"}},
+		{"crd", []string{"CustomResourceDefinition kmsnodereports.kms.baokms.io", "CustomResourceDefinition kmsrotationplans.kms.baokms.io"}},
 		{"prometheus", []string{"ServiceMonitor baokms-system/bao-kms-manager"}},
 		{"openbao-base", []string{
 			"CustomResourceDefinition openbaoclusters.kms.baokms.io", "Namespace baokms-openbao",
