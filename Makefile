@@ -115,9 +115,8 @@ docs-serve: build $(BIN)/mkdocs ## Preview the documentation site at http://127.
 GO_TEST := go test -vet=off -timeout 45m
 # The test cache does not track the binaries that these tests start.
 GO_TEST_UNCACHED := $(GO_TEST) -count=1
-# Matches the tests that require root. See internal/testutil/prereq.
-ROOT_TESTS := 'AsRoot$$'
 
+# A test's directory selects its tier. See docs/design/testing.md.
 UNIT_PACKAGES        = $(shell go list -find ./api/... ./cmd/... ./internal/... ./hack/servers/... ./test/architecture)
 INTEGRATION_PACKAGES = ./test/integration/... ./test/conformance/... ./test/framework/...
 # The concurrent packages of the provider run under the race detector. `make fuzz` covers the rest.
@@ -129,57 +128,59 @@ test: test-unit test-integration ## Run the unit and integration tests (no root 
 
 .PHONY: test-unit
 test-unit: ## Run the unit tests
-	@CGO_ENABLED=1 $(GO_TEST) -skip $(ROOT_TESTS) -race $(RACE_PACKAGES)
-	@$(GO_TEST) -skip $(ROOT_TESTS) $(filter-out $(RACE_PACKAGES),$(UNIT_PACKAGES))
+	@CGO_ENABLED=1 $(GO_TEST) -race $(RACE_PACKAGES)
+	@$(GO_TEST) $(filter-out $(RACE_PACKAGES),$(UNIT_PACKAGES))
 
 .PHONY: test-integration
 test-integration: build envtest ## Run the integration tests against OpenBao, etcd and kube-apiserver
-	$(GO_TEST_UNCACHED) -skip $(ROOT_TESTS) $(INTEGRATION_PACKAGES)
+	$(GO_TEST_UNCACHED) $(INTEGRATION_PACKAGES)
 
-# These suites either saturate the CPU or use production timeouts, so they run alone.
-E2E_SERIAL := e2e-resilience e2e-faults e2e-node
-# These suites mostly wait for servers, so they run two at a time, longest first.
-E2E_PARALLEL := e2e-lifecycle e2e-migration e2e-cluster e2e-packaging e2e-vault e2e-manager e2e-kine e2e-rewrite e2e-backup e2e-root e2e-hack e2e-fuzz
+# The suites below use the newest Kubernetes, which `make servers` compiles.
+GO_TEST_SUITE := KUBEBUILDER_ASSETS=$(CURDIR)/bin/servers $(GO_TEST_UNCACHED)
+
+# Each directory in test/e2e is a target: e2e-node, e2e-kine and so on.
+E2E_SUITES := $(patsubst test/e2e/%/,e2e-%,$(sort $(wildcard test/e2e/*/)))
+# These suites either saturate the CPU or use production timeouts, so they run alone. The others
+# mostly wait for servers, so they run two at a time.
+E2E_SERIAL   := e2e-resilience e2e-faults e2e-node
+E2E_PARALLEL := $(filter-out $(E2E_SERIAL),$(E2E_SUITES)) e2e-packaging e2e-vault e2e-hack
 
 .PHONY: test-e2e
-test-e2e: build servers tools ## Run the node, resilience, fault, upgrade and packaging tests (requires root)
+test-e2e: require-root ## Run at least one path through every feature (requires root)
 	@$(MAKE) --jobs=1 $(E2E_SERIAL)
 	@$(MAKE) --jobs=2 --keep-going $(E2E_PARALLEL)
 
 .PHONY: $(E2E_SERIAL) $(E2E_PARALLEL)
-$(E2E_SERIAL) $(E2E_PARALLEL): export KUBEBUILDER_ASSETS := $(CURDIR)/bin/servers
-$(E2E_SERIAL) e2e-kine e2e-rewrite:
-	$(GO_TEST_UNCACHED) ./test/e2e/$(@:e2e-%=%)
-e2e-cluster:
-	$(GO_TEST_UNCACHED) -skip '^TestLifecycle' ./test/e2e
-e2e-lifecycle:
-	$(GO_TEST_UNCACHED) -run '^TestLifecycle' ./test/e2e
+$(E2E_SERIAL) $(E2E_PARALLEL): require-root build servers tools
+$(E2E_SUITES): e2e-%:
+	$(GO_TEST_SUITE) ./test/e2e/$*
 e2e-packaging:
-	cd test/packaging && $(GO_TEST_UNCACHED) -p 1 ./...
-	cd hack/release && $(GO_TEST_UNCACHED) .
-e2e-manager:
-	$(GO_TEST_UNCACHED) -tags e2e ./test/integration/manager
-e2e-backup:
-	$(GO_TEST_UNCACHED) -tags e2e -run '^TestS3' ./test/integration/backup
-e2e-migration:
-	$(GO_TEST_UNCACHED) -tags e2e -run '^TestKeyMigration' ./test/integration/setup
-e2e-vault: export BAOKMS_TEST_BACKEND := vault
+	cd test/packaging && $(GO_TEST_SUITE) -p 1 ./...
+	cd hack/release && $(GO_TEST_SUITE) .
 e2e-vault:
-	$(GO_TEST_UNCACHED) ./test/conformance
-	$(GO_TEST_UNCACHED) -run '^TestInstall$$|CIDR' ./test/integration/setup
-	$(GO_TEST_UNCACHED) -run '^Test(RotationAfterLeaderFailover|ForeignOpenBao|RecreatedKey|RemovedPeer)' ./test/integration/provider
-e2e-root:
-	$(GO_TEST_UNCACHED) -p 1 -run $(ROOT_TESTS) $(sort $(dir $(shell grep -rl --include='*_test.go' AsRoot \
-		./api ./cmd ./internal $(INTEGRATION_PACKAGES:/...=))))
+	BAOKMS_TEST_BACKEND=vault $(GO_TEST_SUITE) ./test/conformance
 e2e-hack:
-	$(GO_TEST_UNCACHED) -p 1 ./hack/demo ./hack/bench
-e2e-fuzz:
-	hack/fuzz.sh 1000x
+	$(GO_TEST_SUITE) -p 1 ./hack/demo/... ./hack/bench
 
-.PHONY: test-three-nodes
-test-three-nodes: export KUBEBUILDER_ASSETS := $(CURDIR)/bin/servers
-test-three-nodes: require-root build servers tools ## Install, upgrade and roll back on three kubeadm nodes (requires root)
-	$(GO_TEST_UNCACHED) -timeout 2h -v -parallel 1 -run '^Test(QuickStart|FirstBoot|Ansible)AsRoot$$' ./test/e2e/node -args -three-nodes
+# Each directory in test/nightly is a target: nightly-node, nightly-threenodes and so on.
+NIGHTLY_SUITES := $(patsubst test/nightly/%/,nightly-%,$(sort $(wildcard test/nightly/*/)))
+# These targets repeat directories of the other tiers with other servers or for a longer time.
+NIGHTLY_VARIANTS := nightly-integration nightly-vault nightly-resilience
+
+.PHONY: test-nightly
+test-nightly: require-root ## Run the long variants, three nodes, soak, fuzz and upstream tests (requires root)
+	@$(MAKE) --jobs=1 --keep-going $(NIGHTLY_SUITES) $(NIGHTLY_VARIANTS) conformance soak fuzz
+
+.PHONY: $(NIGHTLY_SUITES) $(NIGHTLY_VARIANTS)
+$(NIGHTLY_SUITES) $(NIGHTLY_VARIANTS): require-root build servers tools
+$(NIGHTLY_SUITES): nightly-%:
+	$(GO_TEST_SUITE) -timeout 2h -v ./test/nightly/$*
+nightly-integration:
+	$(GO_TEST_SUITE) ./test/integration/...
+nightly-vault:
+	BAOKMS_TEST_BACKEND=vault $(GO_TEST_SUITE) ./test/integration/setup ./test/integration/provider
+nightly-resilience:
+	BAOKMS_TEST_BOUND=large $(GO_TEST_SUITE) ./test/e2e/resilience
 
 .PHONY: conformance
 conformance: build servers ## Run the upstream Kubernetes KMS v2 tests against the provider
@@ -189,9 +190,9 @@ SEED     ?= random
 SOAKTIME ?= 30m
 
 .PHONY: soak
-soak: require-root provider ## Inject random faults for SOAKTIME (requires root; SEED=N repeats a schedule)
-	@go run ./hack/servers/build openbao
-	$(GO_TEST_UNCACHED) -timeout 0 -v ./test/e2e/faults -args -seed $(SEED) -duration $(SOAKTIME)
+soak: require-root build envtest ## Inject random faults for SOAKTIME (requires root; SEED=N repeats a schedule)
+	KUBEBUILDER_ASSETS=$${KUBEBUILDER_ASSETS:-bin/servers/envtest} \
+		$(GO_TEST_UNCACHED) -timeout 0 -v ./test/e2e/faults -args -seed $(SEED) -duration $(SOAKTIME)
 
 FUZZTIME ?= 2m
 
@@ -202,12 +203,12 @@ fuzz: ## Run all race tests, the large model checks, and each fuzz target for FU
 	@hack/fuzz.sh $(FUZZTIME)
 
 .PHONY: bench-openbao
-bench-openbao: manager servers ## Measure the OpenBaoCluster controller's memory with 50 clusters (Linux)
-	KUBEBUILDER_ASSETS=$(CURDIR)/bin/servers go test -tags e2e -run '^$$' -bench OpenBaoControllerMemory -benchtime 50x ./test/integration/manager
+bench-openbao: build servers ## Measure the OpenBaoCluster controller's memory with 50 clusters (Linux)
+	$(GO_TEST_SUITE) -run '^$$' -bench OpenBaoControllerMemory -benchtime 50x ./test/e2e/manager
 
 .PHONY: bench-plans
-bench-plans: manager envtest ## Measure the manager's CPU and memory with 300 plans and 900 reports (Linux)
-	$(GO_TEST) -tags e2e -run '^$$' -bench PlanController -benchtime 300x ./test/integration/manager
+bench-plans: build envtest ## Measure the manager's CPU and memory with 300 plans and 900 reports (Linux)
+	$(GO_TEST) -run '^$$' -bench PlanController -benchtime 300x ./test/integration/manager
 
 .PHONY: bench
 bench: build envtest ## Compare the provider with direct Transit requests (BESIDE=FILE adds a second binary)

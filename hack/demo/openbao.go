@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/baokms/baokms/test/e2e/node"
+	"github.com/baokms/baokms/test/framework/node"
 )
 
 // clusterDemo implements `make demo-openbao`. It operates an OpenBaoCluster on a Kubernetes node

@@ -14,6 +14,10 @@ const OpenBaoEnv = "OPENBAO_BIN"
 // VaultEnv is the environment variable that overrides the path of the vault binary.
 const VaultEnv = "VAULT_BIN"
 
+// ControlPlaneEnv is the environment variable that names the directory of etcd, kube-apiserver and
+// kubectl.
+const ControlPlaneEnv = "KUBEBUILDER_ASSETS"
+
 // UsesVault reports whether BAOKMS_TEST_BACKEND selects HashiCorp Vault, which then replaces every
 // OpenBao server.
 func UsesVault() bool { return os.Getenv("BAOKMS_TEST_BACKEND") == "vault" }
@@ -39,7 +43,7 @@ func FindBinaries() (Binaries, error) {
 		return Binaries{}, err
 	}
 	bin := filepath.Join(root, "bin")
-	controlPlane := cmp.Or(os.Getenv("KUBEBUILDER_ASSETS"), filepath.Join(bin, "servers", "envtest"))
+	controlPlane := cmp.Or(os.Getenv(ControlPlaneEnv), filepath.Join(bin, "servers", "envtest"))
 	if !filepath.IsAbs(controlPlane) {
 		controlPlane = filepath.Join(root, controlPlane)
 	}

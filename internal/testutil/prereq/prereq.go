@@ -9,29 +9,44 @@ import (
 	"testing"
 )
 
-// rootSuffix ends the name of every top-level test that calls RequireRoot. The Makefile uses it to
-// run those tests in `make test-e2e` instead of `make test`.
+const messagePrefix = "missing prerequisite: "
+
+// rootSuffix ends the name of every top-level test that calls RequireRoot, so that a developer can
+// run only those tests with privileges.
 const rootSuffix = "AsRoot"
+
+func isCI() bool { return os.Getenv("CI") == "true" }
 
 // Missing stops the test because a prerequisite is unavailable. The message should name the
 // prerequisite and how to provide it.
 func Missing(t testing.TB, format string, args ...any) {
 	t.Helper()
-	message := "missing prerequisite: " + fmt.Sprintf(format, args...)
-	if os.Getenv("CI") == "true" {
+	message := messagePrefix + fmt.Sprintf(format, args...)
+	if isCI() {
 		t.Fatal(message)
 	}
 	t.Skip(message)
 }
 
-// RequireRoot calls [Missing] unless the test runs as root. It fails the test if the name of the
-// top-level test does not end in "AsRoot".
+// ExitMissing is like [Missing] for a TestMain function. It exits without running any test.
+func ExitMissing(cause error) {
+	if isCI() {
+		fmt.Println("FAIL:", messagePrefix+cause.Error())
+		os.Exit(1)
+	}
+	fmt.Println("SKIP:", messagePrefix+cause.Error())
+	os.Exit(0)
+}
+
+// RequireRoot skips the test unless it runs as root. It also skips under CI=true, because `make
+// test` must pass without root; .ci/run refuses to start without it. RequireRoot fails the test if
+// the name of the top-level test does not end in "AsRoot".
 func RequireRoot(t testing.TB, reason string) {
 	t.Helper()
 	if name, _, _ := strings.Cut(t.Name(), "/"); !strings.HasSuffix(name, rootSuffix) {
-		t.Fatalf("%s requires root; rename it to %s%s so that `make test` excludes it", name, name, rootSuffix)
+		t.Fatalf("%s requires root; rename it to %s%s", name, name, rootSuffix)
 	}
 	if os.Geteuid() != 0 {
-		Missing(t, "root is required to %s", reason)
+		t.Skip(messagePrefix + "root is required to " + reason)
 	}
 }

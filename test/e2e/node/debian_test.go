@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"strings"
@@ -6,19 +6,21 @@ import (
 
 	"github.com/baokms/baokms/docs"
 	"github.com/baokms/baokms/internal/testutil/doctest"
+	"github.com/baokms/baokms/test/framework/node"
+	"github.com/baokms/baokms/test/framework/node/nodetest"
 )
 
 // TestDebianPackageAsRoot installs the provider package as a systemd service on a minimal Debian
 // system by following docs/install/manual.md, upgrades it, and adds a second provider.
 func TestDebianPackageAsRoot(t *testing.T) {
-	requireRoot(t)
+	nodetest.RequireRoot(t)
 	t.Parallel()
-	n := bootDebian(t)
-	copyInstallFiles(t, n, t.TempDir())
-	n.Run(t, "ip addr add "+Address+" dev lo; echo "+Address+" openbao.example.net > /etc/hosts")
-	runTestdataScript(t, n, "openbao")
+	n := nodetest.BootDebian(t)
+	nodetest.CopyInstallFiles(t, n, t.TempDir())
+	n.Run(t, "ip addr add "+node.Address+" dev lo; echo "+node.Address+" openbao.example.net > /etc/hosts")
+	nodetest.RunTestdataScript(t, n, "openbao")
 
-	dir := installDir
+	dir := node.InstallDir
 	runStep := func(title, script string) {
 		t.Helper()
 		out := n.Run(t, "cd "+dir+`
@@ -49,7 +51,7 @@ func TestDebianPackageAsRoot(t *testing.T) {
 	runStep("Install the configuration", guide("extract-bundle", "install-files"))
 	runStep("Start the service", guide("systemd-service"))
 	runStep("Verify the provider", guide("verify-provider", "verify-key"))
-	runTestdataScript(t, n, "package-upgrade")
+	nodetest.RunTestdataScript(t, n, "package-upgrade")
 	runStep("Verify the upgraded provider", guide("verify-provider"))
 
 	runStep("Generate a second provider", "cp encryption-config-final.yaml current.yaml\n"+doctest.Code(t, docs.MigrateKey, "init"))
@@ -60,15 +62,15 @@ bao write -f transit-kms/keys/workload-a-key2/rotate
 bao write transit-kms/keys/workload-a-key2/config min_encryption_version=2
 `)
 	runStep("Start the second provider", doctest.Code(t, docs.MigrateKey, "select", "install-files", "systemd-service"))
-	runTestdataScript(t, n, "second-instance")
+	nodetest.RunTestdataScript(t, n, "second-instance")
 }
 
 // TestPackagePreservesDirectoriesAsRoot installs the package on hosts whose directories have the
 // owners and modes that openbao-kubernetes-kms uses.
 func TestPackagePreservesDirectoriesAsRoot(t *testing.T) {
-	requireRoot(t)
+	nodetest.RequireRoot(t)
 	t.Parallel()
-	n := bootDebian(t)
-	copyInstallFiles(t, n, t.TempDir())
-	runTestdataScript(t, n, "package-directories")
+	n := nodetest.BootDebian(t)
+	nodetest.CopyInstallFiles(t, n, t.TempDir())
+	nodetest.RunTestdataScript(t, n, "package-directories")
 }

@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"os"
@@ -11,20 +11,22 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/baokms/baokms/internal/testutil/doctest"
+	"github.com/baokms/baokms/test/framework/node"
+	"github.com/baokms/baokms/test/framework/node/nodetest"
 )
 
 // testHostedControlPlane follows docs/hosted.md with the node as the management cluster. A
 // container that only probes the socket stands in for the API server.
-func testHostedControlPlane(t *testing.T, n *Node) {
+func testHostedControlPlane(t *testing.T, n *node.Node) {
 	t.Helper()
 	guide := strings.NewReplacer("workload-a", "hosted-a", "registry.example.net/", "localhost/",
-		"https://openbao.example.net:", "https://"+Address+":").Replace(n.readDoc(t, "hosted.md"))
+		"https://openbao.example.net:", "https://"+node.Address+":").Replace(n.ReadDoc(t, "hosted.md"))
 	sleep := filepath.Join(t.TempDir(), "sleep")
-	if err := os.Symlink(n.toolPath("bin/busybox"), sleep); err != nil {
+	if err := os.Symlink(n.ToolPath("bin/busybox"), sleep); err != nil {
 		t.Fatal(err)
 	}
-	n.Import(t, Image{Names: []string{"localhost/kms-client:test"}, User: "10002:10002",
-		Binaries: []string{filepath.Join(n.binDir, "bao-kms-provider"), sleep}, Entrypoint: []string{"sleep"}})
+	n.Import(t, node.Image{Names: []string{"localhost/kms-client:test"}, User: "10002:10002",
+		Binaries: []string{filepath.Join(n.BinDir, "bao-kms-provider"), sleep}, Entrypoint: []string{"sleep"}})
 	pod := corev1.Pod{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Pod"}, ObjectMeta: metav1.ObjectMeta{Name: "hosted"}}
 	if err := yaml.UnmarshalStrict([]byte(doctest.Code(t, guide, "pod")), &pod); err != nil {
 		t.Fatal(err)
@@ -35,10 +37,10 @@ func testHostedControlPlane(t *testing.T, n *Node) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(n.Path(installDir+"/hosted.yaml"), manifest, 0o600); err != nil {
+	if err := os.WriteFile(n.Path(node.InstallDir+"/hosted.yaml"), manifest, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	runScript(t, n, "hosted control plane", adminEnv+doctest.Code(t, guide, "init")+`
+	nodetest.RunScript(t, n, "hosted control plane", nodetest.AdminEnv+doctest.Code(t, guide, "init")+`
 		cp /etc/kubernetes/pki/sa.pub hosted-a/issuer.pem; cd hosted-a
 		kubectl create namespace hosted-a
 		`+doctest.Code(t, guide, "configure-openbao")+`

@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"encoding/json"
@@ -18,6 +18,8 @@ import (
 	"github.com/baokms/baokms/internal/provider/kms"
 	"github.com/baokms/baokms/internal/testutil/doctest"
 	"github.com/baokms/baokms/test/framework"
+	"github.com/baokms/baokms/test/framework/node"
+	"github.com/baokms/baokms/test/framework/node/nodetest"
 	"github.com/baokms/baokms/test/framework/testenv"
 )
 
@@ -33,34 +35,34 @@ const (
 func TestOpenBaoDisasterAsRoot(t *testing.T) {
 	t.Parallel()
 	testenv.SeaweedFSBinary(t)
-	f := newFixture(t)
-	f.apply(strings.Replace(f.spec, "replicas: 3", "replicas: 1", 1))
-	f.createLocalCluster()
-	f.waitReady()
-	f.logIn()
+	f := nodetest.StartOpenBao(t)
+	f.Apply(strings.Replace(f.Spec, "replicas: 3", "replicas: 1", 1))
+	createLocalCluster(f)
+	f.WaitReady()
+	f.LogIn()
 	workload := startWorkloadCluster(t, f.InstallProvider())
 	workload.writeSecret(t, "version-1")
-	f.runConcurrently("before the disaster", map[string]func(*fixture){
-		"retained volumes": (*fixture).testRetainedVolumes,
-		"rotate both keys": func(f *fixture) {
-			f.enableBucket()
+	runConcurrently(f, "before the disaster", map[string]func(*nodetest.OpenBao){
+		"retained volumes": testRetainedVolumes,
+		"rotate both keys": func(f *nodetest.OpenBao) {
+			enableBucket(f)
 			f.RunGuide("generate-seal-key", "start-seal-rotation")
-			f.rotateTransitKey(workload.socket) // Only this rotation can trigger the last snapshot.
+			rotateTransitKey(f, workload.socket) // Only this rotation can trigger the last snapshot.
 		},
 	})
 	workload.restart(t)
 	workload.writeSecret(t, "version-2")
 
-	lost, machine := f.getCluster(), f.Machine
-	sealKey := f.run("kubectl get secret bao-seal -o jsonpath='{.data." + lost.Spec.Seal.Static.Key + "}'")
-	f.stop()
+	lost, machine := f.GetCluster(), f.Machine
+	sealKey := f.Run("kubectl get secret bao-seal -o jsonpath='{.data." + lost.Spec.Seal.Static.Key + "}'")
+	f.Stop()
 
-	f = newFixture(t)
+	f = nodetest.StartOpenBao(t)
 	f.Connect(t, machine)
-	f.createLocalCluster()
-	f.runConcurrently("after the disaster", map[string]func(*fixture){
-		"restore from the bucket": func(f *fixture) { f.restoreFromBucket(lost, sealKey) },
-		"repeated data loss":      (*fixture).testRepeatedDataLoss,
+	createLocalCluster(f)
+	runConcurrently(f, "after the disaster", map[string]func(*nodetest.OpenBao){
+		"restore from the bucket": func(f *nodetest.OpenBao) { restoreFromBucket(f, lost, sealKey) },
+		"repeated data loss":      testRepeatedDataLoss,
 	})
 	// The provider is neither restarted nor given a new CA bundle.
 	workload.restart(t)
@@ -69,15 +71,15 @@ func TestOpenBaoDisasterAsRoot(t *testing.T) {
 }
 
 // runConcurrently runs the scenarios as subtests and stops the test if one fails.
-func (f *fixture) runConcurrently(name string, scenarios map[string]func(*fixture)) {
+func runConcurrently(f *nodetest.OpenBao, name string, scenarios map[string]func(*nodetest.OpenBao)) {
 	var wg sync.WaitGroup
 	for scenario, run := range scenarios {
 		// Unlike t.Parallel, this does not wait for other top-level tests to finish.
-		wg.Go(func() { f.t.Run(name+"/"+scenario, func(t *testing.T) { run(f.withT(t)) }) })
+		wg.Go(func() { f.T.Run(name+"/"+scenario, func(t *testing.T) { run(f.WithT(t)) }) })
 	}
 	wg.Wait()
-	if f.t.Failed() {
-		f.t.Fatal(f.run("kubectl get pods,jobs,pvc; kubectl describe openbaoclusters"))
+	if f.T.Failed() {
+		f.T.Fatal(f.Run("kubectl get pods,jobs,pvc; kubectl describe openbaoclusters"))
 	}
 }
 
@@ -122,8 +124,8 @@ func (w workloadCluster) expectSecrets(t *testing.T, names ...string) {
 	}
 }
 
-func (f *fixture) enableBucket() {
-	f.Machine.Run(f.t, bucketCredentials+`
+func enableBucket(f *nodetest.OpenBao) {
+	f.Machine.Run(f.T, bucketCredentials+`
 		mkdir /var/lib/bucket
 		weed -logtostderr server -dir=/var/lib/bucket -ip=127.0.0.1 -master.raftHashicorp -master.electionTimeout=1s \
 			-master.volumeSizeLimitMB=16 -volume.max=100 -volume.minFreeSpace=0 -volume.port=9340 \
@@ -132,13 +134,13 @@ func (f *fixture) enableBucket() {
 		until weed shell -master=127.0.0.1:9333 <<< s3.bucket.list | grep backups; do
 			weed shell -master=127.0.0.1:9333 <<< 's3.bucket.create -name backups' || sleep 1
 		done`)
-	script := doctest.Code(f.t, f.guide, "s3-credentials", "enable-s3")
-	f.run(bucketCredentials + strings.Replace(script, "https://s3.example.net", bucketEndpoint, 1))
+	script := doctest.Code(f.T, f.Guide, "s3-credentials", "enable-s3")
+	f.Run(bucketCredentials + strings.Replace(script, "https://s3.example.net", bucketEndpoint, 1))
 }
 
 // rotateTransitKey returns when the new version is backed up and the provider encrypts with it.
-func (f *fixture) rotateTransitKey(socket string) {
-	f.Machine.Run(f.t, `
+func rotateTransitKey(f *nodetest.OpenBao, socket string) {
+	f.Machine.Run(f.T, `
 		cat >> /etc/openbao-kms/config.yaml <<-'END'
 		status: {probeInterval: 1s}
 		rotation: {activationDelay: 1s}
@@ -149,59 +151,59 @@ func (f *fixture) rotateTransitKey(socket string) {
 		runuser -u openbao-kms -- bao-kms-provider serve >> /var/log/bao-kms-provider.log 2>&1 &`)
 	start := time.Now()
 	f.RunGuide("rotate-and-back-up")
-	f.t.Logf("the new key version was backed up after %.1f s", time.Since(start).Seconds())
+	f.T.Logf("the new key version was backed up after %.1f s", time.Since(start).Seconds())
 
 	client, err := kms.NewClient(socket)
 	if err != nil {
-		f.t.Fatal(err)
+		f.T.Fatal(err)
 	}
 	defer client.Close()
-	f.waitFor("the provider to encrypt with version 2", func() bool {
-		response, err := client.Encrypt(f.t.Context(), "disaster", []byte("a seed"))
+	f.WaitFor("the provider to encrypt with version 2", func() bool {
+		response, err := client.Encrypt(f.T.Context(), "disaster", []byte("a seed"))
 		return err == nil && strings.Contains(string(response.Ciphertext), "vault:v2:")
 	})
 }
 
 // restoreFromBucket first tries an unrelated seal key, then sealKey, which is in base64.
-func (f *fixture) restoreFromBucket(lost *v1alpha1.OpenBaoCluster, sealKey string) {
+func restoreFromBucket(f *nodetest.OpenBao, lost *v1alpha1.OpenBaoCluster, sealKey string) {
 	cluster := &v1alpha1.OpenBaoCluster{TypeMeta: lost.TypeMeta, ObjectMeta: metav1.ObjectMeta{Name: lost.Name}, Spec: lost.Spec}
 	cluster.Spec.Replicas, cluster.Spec.Seal.Static.PreviousKey = 2, ""
 	manifest, err := json.Marshal(cluster)
 	if err != nil {
-		f.t.Fatal(err)
+		f.T.Fatal(err)
 	}
-	if err := os.WriteFile(f.Path(installDir+"/bao.yaml"), manifest, 0o600); err != nil {
-		f.t.Fatal(err)
+	if err := os.WriteFile(f.Path(node.InstallDir+"/bao.yaml"), manifest, 0o600); err != nil {
+		f.T.Fatal(err)
 	}
 	replaceSealSecret := "kubectl delete secret bao-seal\n" +
-		strings.Replace(doctest.Code(f.t, f.guide, "restore-seal-secret"), "2026", cluster.Spec.Seal.Static.Key, 1)
-	f.run("kubectl delete secret bao-admins\n" + replaceSealSecret + bucketCredentials + doctest.Code(f.t, f.guide, "s3-credentials"))
+		strings.Replace(doctest.Code(f.T, f.Guide, "restore-seal-secret"), "2026", cluster.Spec.Seal.Static.Key, 1)
+	f.Run("kubectl delete secret bao-admins\n" + replaceSealSecret + bucketCredentials + doctest.Code(f.T, f.Guide, "s3-credentials"))
 
-	newest := f.findNewestBackup("bao", doctest.Code(f.t, f.guide, "find-backups"))
-	start, wait, _ := strings.Cut(doctest.Code(f.t, f.guide, "restore-newest"), "\nkubectl")
-	f.run("CLUSTER_ID=" + path.Dir(newest) + "\n" + start)
-	f.waitFor("the wrong seal key to be rejected", func() bool {
-		return strings.HasPrefix(f.getCondition("bao", "Initialized"), "RestoreFailed: ")
+	newest := findNewestBackup(f, "bao", doctest.Code(f.T, f.Guide, "find-backups"))
+	start, wait, _ := strings.Cut(doctest.Code(f.T, f.Guide, "restore-newest"), "\nkubectl")
+	f.Run("CLUSTER_ID=" + path.Dir(newest) + "\n" + start)
+	f.WaitFor("the wrong seal key to be rejected", func() bool {
+		return strings.HasPrefix(f.GetCondition("bao", "Initialized"), "RestoreFailed: ")
 	})
-	f.t.Log(f.getCondition("bao", "Initialized"))
-	f.run("base64 -d <<< " + sealKey + " > seal.key\n" + replaceSealSecret)
+	f.T.Log(f.GetCondition("bao", "Initialized"))
+	f.Run("base64 -d <<< " + sealKey + " > seal.key\n" + replaceSealSecret)
 	f.RunGuide("retry-restore")
-	f.run("kubectl" + wait)
-	if status := f.getCluster().Status; status.ClusterID != lost.Status.ClusterID || status.Restore.File != newest {
-		f.t.Errorf("restored %+v as cluster %s, want %s", status.Restore, status.ClusterID, newest)
+	f.Run("kubectl" + wait)
+	if status := f.GetCluster().Status; status.ClusterID != lost.Status.ClusterID || status.Restore.File != newest {
+		f.T.Errorf("restored %+v as cluster %s, want %s", status.Restore, status.ClusterID, newest)
 	}
-	f.run("kubectl wait --for=condition=SnapshotsReady --timeout=4m openbaocluster/bao")
+	f.Run("kubectl wait --for=condition=SnapshotsReady --timeout=4m openbaocluster/bao")
 }
 
 var backupNamePattern = regexp.MustCompile(`[-0-9a-f]{36}/\S+\.snap`)
 
 // findNewestBackup runs a script that applies a manifest and returns the backup that blocks it.
-func (f *fixture) findNewestBackup(cluster, script string) string {
-	f.t.Helper()
-	output := f.run(script)
+func findNewestBackup(f *nodetest.OpenBao, cluster, script string) string {
+	f.T.Helper()
+	output := f.Run(script)
 	newest := backupNamePattern.FindString(output)
-	if newest == "" || f.run("kubectl get statefulset --ignore-not-found "+cluster) != "" {
-		f.t.Fatalf("existing backups did not block initialization: %s", output)
+	if newest == "" || f.Run("kubectl get statefulset --ignore-not-found "+cluster) != "" {
+		f.T.Fatalf("existing backups did not block initialization: %s", output)
 	}
 	return newest
 }
@@ -233,85 +235,85 @@ export BAO_TLS_SERVER_NAME=local.baokms-openbao.svc BAO_CACERT=local.pem BAO_TOK
 var clusterNamePattern = regexp.MustCompile(`\bbao\b`)
 
 // localGuide returns code blocks of the guides for the cluster "local".
-func (f *fixture) localGuide(markers ...string) string {
-	f.t.Helper()
-	return clusterNamePattern.ReplaceAllString(doctest.Code(f.t, f.guide, markers...), "local")
+func localGuide(f *nodetest.OpenBao, markers ...string) string {
+	f.T.Helper()
+	return clusterNamePattern.ReplaceAllString(doctest.Code(f.T, f.Guide, markers...), "local")
 }
 
 // createLocalCluster creates the cluster "local", which stores its snapshots on a PVC.
-func (f *fixture) createLocalCluster() {
-	link := filepath.Join(f.t.TempDir(), "bao")
-	if err := os.Symlink(f.serverPath("bao-2.6"), link); err != nil {
-		f.t.Fatal(err)
+func createLocalCluster(f *nodetest.OpenBao) {
+	link := filepath.Join(f.T.TempDir(), "bao")
+	if err := os.Symlink(f.ServerPath("bao-2.6"), link); err != nil {
+		f.T.Fatal(err)
 	}
-	f.Import(f.t, Image{Names: []string{"localhost/openbao:2.6"}, User: "100:1000", Binaries: []string{link}, Entrypoint: []string{"bao"}})
-	f.run("cp seal.key local.key\nkubectl create secret generic local-seal --from-file=2026=local.key\n" +
-		"cat > local.yaml <<'END'\n" + localManifest + "END\nkubectl apply -f local.yaml\n" + f.localGuide("enable-snapshots"))
+	f.Import(f.T, node.Image{Names: []string{"localhost/openbao:2.6"}, User: "100:1000", Binaries: []string{link}, Entrypoint: []string{"bao"}})
+	f.Run("cp seal.key local.key\nkubectl create secret generic local-seal --from-file=2026=local.key\n" +
+		"cat > local.yaml <<'END'\n" + localManifest + "END\nkubectl apply -f local.yaml\n" + localGuide(f, "enable-snapshots"))
 }
 
 // waitForLocalSnapshot returns the name of the last snapshot once it differs from previous.
-func (f *fixture) waitForLocalSnapshot(previous string) string {
-	f.t.Helper()
+func waitForLocalSnapshot(f *nodetest.OpenBao, previous string) string {
+	f.T.Helper()
 	var file string
-	f.waitFor("a snapshot of cluster local", func() bool {
-		file = f.run("kubectl get openbaocluster local -o jsonpath='{.status.lastSnapshot.file}'")
+	f.WaitFor("a snapshot of cluster local", func() bool {
+		file = f.Run("kubectl get openbaocluster local -o jsonpath='{.status.lastSnapshot.file}'")
 		return file != previous
 	})
 	return file
 }
 
 // encryptLocally saves the credentials for localClient and a ciphertext for decryptLocally.
-func (f *fixture) encryptLocally() {
-	f.t.Helper()
-	f.run(`kubectl get secret local-tls -o jsonpath='{.data.ca\.crt}' | base64 -d > local.pem
+func encryptLocally(f *nodetest.OpenBao) {
+	f.T.Helper()
+	f.Run(`kubectl get secret local-tls -o jsonpath='{.data.ca\.crt}' | base64 -d > local.pem
 		kubectl get secret local-root-token -o jsonpath='{.data.token}' | base64 -d > local.token` + localClient + `
 		until bao write -field=ciphertext transit/encrypt/a plaintext=Y2FuYXJ5 > local.ciphertext; do sleep 1; done`)
 }
 
-func (f *fixture) decryptLocally() {
-	f.t.Helper()
-	f.run(localClient + `until bao write transit/decrypt/a ciphertext=@local.ciphertext | grep Y2FuYXJ5; do sleep 1; done`)
+func decryptLocally(f *nodetest.OpenBao) {
+	f.T.Helper()
+	f.Run(localClient + `until bao write transit/decrypt/a ciphertext=@local.ciphertext | grep Y2FuYXJ5; do sleep 1; done`)
 }
 
 // testRetainedVolumes deletes the cluster's objects, as deleting the namespace would.
-func (f *fixture) testRetainedVolumes() {
-	f.waitForLocalSnapshot("")
-	f.encryptLocally()
-	f.run(`volumes=$(kubectl get pvc data-local-0 local-snapshots -o jsonpath='{.items[*].spec.volumeName}')
+func testRetainedVolumes(f *nodetest.OpenBao) {
+	waitForLocalSnapshot(f, "")
+	encryptLocally(f)
+	f.Run(`volumes=$(kubectl get pvc data-local-0 local-snapshots -o jsonpath='{.items[*].spec.volumeName}')
 		kubectl delete openbaocluster local --cascade=foreground
 		kubectl delete secret,pvc --selector kms.baokms.io/openbao=local
 		kubectl delete pvc local-snapshots
 		kubectl wait --for=jsonpath='{.status.phase}'=Released --timeout=2m pv $volumes
-		` + f.localGuide("rebind-volumes") + "kubectl apply -f local.yaml")
-	f.waitForLocalSnapshot("")
-	f.decryptLocally()
+		` + localGuide(f, "rebind-volumes") + "kubectl apply -f local.yaml")
+	waitForLocalSnapshot(f, "")
+	decryptLocally(f)
 }
 
 // testRepeatedDataLoss starts an empty cluster after a loss, loses that too, and restores the first.
-func (f *fixture) testRepeatedDataLoss() {
-	f.waitForLocalSnapshot("")
-	f.encryptLocally()
-	loseData := f.localGuide("remove-previous-cluster") + "kubectl delete secret --selector kms.baokms.io/openbao=local\n" +
-		f.localGuide("find-backups")
-	original := f.findNewestBackup("local", loseData)
+func testRepeatedDataLoss(f *nodetest.OpenBao) {
+	waitForLocalSnapshot(f, "")
+	encryptLocally(f)
+	loseData := localGuide(f, "remove-previous-cluster") + "kubectl delete secret --selector kms.baokms.io/openbao=local\n" +
+		localGuide(f, "find-backups")
+	original := findNewestBackup(f, "local", loseData)
 
-	f.run("NEWEST=" + original + "\n" + f.localGuide("ignore-backups"))
-	first := f.waitForLocalSnapshot("")
-	f.run(f.localGuide("request-snapshot"))
-	f.waitForLocalSnapshot(first)
+	f.Run("NEWEST=" + original + "\n" + localGuide(f, "ignore-backups"))
+	first := waitForLocalSnapshot(f, "")
+	f.Run(localGuide(f, "request-snapshot"))
+	waitForLocalSnapshot(f, first)
 
 	// The setting remains in the manifest, but must not approve the second loss.
-	newest := f.findNewestBackup("local", "echo '    ignoreBackupsUpTo: "+original+"' >> local.yaml\n"+loseData)
+	newest := findNewestBackup(f, "local", "echo '    ignoreBackupsUpTo: "+original+"' >> local.yaml\n"+loseData)
 
 	// The manifest has since moved to another seal key.
-	f.run(`kubectl patch secret local-seal --patch "data: {'2026': null, '2027': '$(openssl rand -base64 32)'}"
+	f.Run(`kubectl patch secret local-seal --patch "data: {'2026': null, '2027': '$(openssl rand -base64 32)'}"
 		kubectl patch openbaocluster local --type merge --patch 'spec: {seal: {static: {key: "2027"}}}'`)
-	start, _, _ := strings.Cut(f.localGuide("restore-older"), "\nkubectl")
-	f.run("CLUSTER_ID=" + path.Dir(original) + " SNAPSHOT=" + path.Base(original) + " NEWEST=" + newest + "\n" + start)
-	f.waitFor("the missing seal key to be reported", func() bool {
-		return strings.HasPrefix(f.getCondition("local", "Initialized"), "SealKeyMissing: ")
+	start, _, _ := strings.Cut(localGuide(f, "restore-older"), "\nkubectl")
+	f.Run("CLUSTER_ID=" + path.Dir(original) + " SNAPSHOT=" + path.Base(original) + " NEWEST=" + newest + "\n" + start)
+	f.WaitFor("the missing seal key to be reported", func() bool {
+		return strings.HasPrefix(f.GetCondition("local", "Initialized"), "SealKeyMissing: ")
 	})
-	f.run(strings.Replace(f.localGuide("restore-earlier-seal-key"), "seal.key", "local.key", 1))
-	f.run(f.localGuide("finish-seal-rotation"))
-	f.decryptLocally()
+	f.Run(strings.Replace(localGuide(f, "restore-earlier-seal-key"), "seal.key", "local.key", 1))
+	f.Run(localGuide(f, "finish-seal-rotation"))
+	decryptLocally(f)
 }

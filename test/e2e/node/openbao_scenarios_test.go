@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"encoding/json"
@@ -13,6 +13,8 @@ import (
 
 	"github.com/baokms/baokms/internal/controller/openbaocluster/certs"
 	"github.com/baokms/baokms/internal/testutil/doctest"
+	"github.com/baokms/baokms/test/framework/node"
+	"github.com/baokms/baokms/test/framework/node/nodetest"
 )
 
 // externalCA signs the certificates that are not managed by the controller.
@@ -23,10 +25,10 @@ var externalCA = sync.OnceValues(func() (map[string][]byte, error) {
 
 // prepareTokenCluster creates the Secrets of the "token" cluster and returns its manifest. The
 // cluster uses Operator initialization, an external certificate and request logging.
-func (f *fixture) prepareTokenCluster() string {
-	f.t.Helper()
-	f.issueExternalCertificate()
-	f.run("kubectl create secret generic token-seal --from-literal=KEY=$(openssl rand -base64 32)")
+func prepareTokenCluster(f *nodetest.OpenBao) string {
+	f.T.Helper()
+	issueExternalCertificate(f)
+	f.Run("kubectl create secret generic token-seal --from-literal=KEY=$(openssl rand -base64 32)")
 	return `apiVersion: kms.baokms.io/v1alpha1
 kind: OpenBaoCluster
 metadata: {name: token, namespace: baokms-openbao}
@@ -50,22 +52,22 @@ spec:
 
 // issueExternalCertificate stores a new certificate from externalCA in the "token" cluster's TLS
 // Secret.
-func (f *fixture) issueExternalCertificate() {
-	f.t.Helper()
+func issueExternalCertificate(f *nodetest.OpenBao) {
+	f.T.Helper()
 	ca, err := externalCA()
 	if err != nil {
-		f.t.Fatal(err)
+		f.T.Fatal(err)
 	}
 	content, err := certs.EnsureServing(nil, ca, []string{"token.baokms-openbao.svc"}, time.Now())
 	if err != nil {
-		f.t.Fatal(err)
+		f.T.Fatal(err)
 	}
 	doc, err := json.Marshal(map[string]any{"apiVersion": "v1", "kind": "Secret", "type": "kubernetes.io/tls",
 		"metadata": map[string]any{"name": "token-cert", "namespace": "baokms-openbao"}, "data": content})
 	if err != nil {
-		f.t.Fatal(err)
+		f.T.Fatal(err)
 	}
-	f.apply(string(doc) + "\n")
+	f.Apply(string(doc) + "\n")
 }
 
 // rootTokenEnv is a script prefix that points the bao CLI at the "token" cluster with its root
@@ -78,41 +80,32 @@ kubectl get secret token-cert -o jsonpath='{.data.ca\.crt}' | base64 -d > token.
 
 var kubectlCommandPattern = regexp.MustCompile("`(kubectl [^`]+)`")
 
-// getCondition returns a condition as "reason: message".
-func (f *fixture) getCondition(cluster, condition string) string {
-	f.t.Helper()
-	c := `{.status.conditions[?(@.type=="` + condition + `")]`
-	return f.run("kubectl get bao " + cluster + " -o jsonpath='" + c + ".reason}: " + c + ".message}'")
-}
-
 // retryInitialization waits until the Initialized condition has the given reason, runs fixScript
 // followed by the command in the condition's message, and waits until the cluster is ready.
-func (f *fixture) retryInitialization(cluster, reason, fixScript string) (message string) {
-	f.t.Helper()
-	f.waitFor(reason, func() bool {
-		message = f.getCondition(cluster, "Initialized")
+func retryInitialization(f *nodetest.OpenBao, cluster, reason, fixScript string) (message string) {
+	f.T.Helper()
+	f.WaitFor(reason, func() bool {
+		message = f.GetCondition(cluster, "Initialized")
 		return strings.HasPrefix(message, reason+": ")
 	})
 	match := kubectlCommandPattern.FindStringSubmatch(message)
 	if match == nil {
-		f.t.Fatalf("the condition contains no kubectl command: %s", message)
+		f.T.Fatalf("the condition contains no kubectl command: %s", message)
 	}
-	f.run(fixScript + match[1])
-	f.run("kubectl wait --for=condition=Ready --timeout=4m openbaocluster/" + cluster)
+	f.Run(fixScript + match[1])
+	f.Run("kubectl wait --for=condition=Ready --timeout=4m openbaocluster/" + cluster)
 	return message
 }
 
-var requestLogPattern = regexp.MustCompile(`request_path=(\S+) request_method=(\S+)`)
-
 // loggedRequests returns the requests that pod token-0 has served, such as "GET /v1/sys/init".
-func (f *fixture) loggedRequests() (all []string) {
-	f.t.Helper()
-	uid := f.run("kubectl get pod token-0 -o jsonpath='{.metadata.uid}'")
+func loggedRequests(f *nodetest.OpenBao) (all []string) {
+	f.T.Helper()
+	uid := f.Run("kubectl get pod token-0 -o jsonpath='{.metadata.uid}'")
 	log, err := os.ReadFile(filepath.Join(f.LogDir, "pods", "baokms-openbao_token-0_"+uid, "openbao", "0.log"))
 	if err != nil {
-		f.t.Fatal(err)
+		f.T.Fatal(err)
 	}
-	for _, r := range requestLogPattern.FindAllStringSubmatch(string(log), -1) {
+	for _, r := range nodetest.RequestLogPattern.FindAllStringSubmatch(string(log), -1) {
 		all = append(all, r[2]+" "+r[1])
 	}
 	return all
@@ -120,9 +113,9 @@ func (f *fixture) loggedRequests() (all []string) {
 
 // countInitRequests counts the requests to sys/init on token-0. An empty method matches all
 // methods.
-func (f *fixture) countInitRequests(method string) (n int) {
-	f.t.Helper()
-	for _, r := range f.loggedRequests() {
+func countInitRequests(f *nodetest.OpenBao, method string) (n int) {
+	f.T.Helper()
+	for _, r := range loggedRequests(f) {
 		if strings.HasPrefix(r, method) && strings.HasSuffix(r, " /v1/sys/init") {
 			n++
 		}
@@ -132,95 +125,95 @@ func (f *fixture) countInitRequests(method string) (n int) {
 
 // testOperatorInit tests the "token" cluster, whose controller was killed while waiting for the
 // response with the root token.
-func (f *fixture) testOperatorInit() {
+func testOperatorInit(f *nodetest.OpenBao) {
 	// Behavior 21.
-	f.runStep("recovers from a lost root token", func() { f.retryInitialization("token", "RootTokenLost", "") })
-	initRequests := f.countInitRequests("")
+	f.RunStep("recovers from a lost root token", func() { retryInitialization(f, "token", "RootTokenLost", "") })
+	initRequests := countInitRequests(f, "")
 	// Start the renewal early, because the Secret takes a minute to reach the pod.
-	waitForRenewal := f.startRenewal("token", f.issueExternalCertificate)
+	waitForRenewal := startRenewal(f, "token", func() { issueExternalCertificate(f) })
 	// Behavior 20.
-	f.runStep("initializes with a single request", func() {
-		if n := initRequests - f.countInitRequests("GET"); n != 1 {
-			f.t.Errorf("got %d initialization requests, want 1", n)
+	f.RunStep("initializes with a single request", func() {
+		if n := initRequests - countInitRequests(f, "GET"); n != 1 {
+			f.T.Errorf("got %d initialization requests, want 1", n)
 		}
 	})
 	// Behavior 21.
-	f.runStep("stores the root token only in its Secret", func() {
-		f.run(rootTokenEnv + "bao token lookup")
-		token := f.run(rootTokenEnv + "echo -n $BAO_TOKEN")
-		if objects := f.run("kubectl get events,bao,configmaps,pods -o yaml"); strings.Contains(objects, token) {
-			f.t.Error("the root token appears in an Event, OpenBaoCluster, ConfigMap or Pod")
+	f.RunStep("stores the root token only in its Secret", func() {
+		f.Run(rootTokenEnv + "bao token lookup")
+		token := f.Run(rootTokenEnv + "echo -n $BAO_TOKEN")
+		if objects := f.Run("kubectl get events,bao,configmaps,pods -o yaml"); strings.Contains(objects, token) {
+			f.T.Error("the root token appears in an Event, OpenBaoCluster, ConfigMap or Pod")
 		}
 		logs := 0
 		_ = filepath.WalkDir(f.LogDir, func(path string, _ fs.DirEntry, _ error) error {
 			if log, err := os.ReadFile(path); err == nil { // fails for directories and deleted pods
 				logs++
 				if strings.Contains(string(log), token) {
-					f.t.Errorf("the root token appears in %s", path)
+					f.T.Errorf("the root token appears in %s", path)
 				}
 			}
 			return nil
 		})
 		if logs < 10 {
-			f.t.Errorf("searched %d log files, want at least 10", logs)
+			f.T.Errorf("searched %d log files, want at least 10", logs)
 		}
 	})
 	// Behaviors 6 and 23.
-	f.runStep("applies autopilot settings after access is restored", func() {
-		f.run(rootTokenEnv + "bao auth disable baokms-controller")
-		f.run(`kubectl patch bao token --type merge -p '{"spec":{"autopilot":{"maxTrailingLogs":2345}}}'`)
-		f.waitFor("ControllerUnauthorized", func() bool { return strings.HasPrefix(f.getCondition("token", "Degraded"), "ControllerUnauthorized: ") })
-		got := f.run(rootTokenEnv + `bao read -field=max_trailing_logs sys/storage/raft/autopilot/configuration
+	f.RunStep("applies autopilot settings after access is restored", func() {
+		f.Run(rootTokenEnv + "bao auth disable baokms-controller")
+		f.Run(`kubectl patch bao token --type merge -p '{"spec":{"autopilot":{"maxTrailingLogs":2345}}}'`)
+		f.WaitFor("ControllerUnauthorized", func() bool { return strings.HasPrefix(f.GetCondition("token", "Degraded"), "ControllerUnauthorized: ") })
+		got := f.Run(rootTokenEnv + `bao read -field=max_trailing_logs sys/storage/raft/autopilot/configuration
 kubectl get bao token -o jsonpath=' {.status.initialized}'`)
 		if want := "1000 true"; got != want {
-			f.t.Errorf("max_trailing_logs and status.initialized while unauthorized = %q, want %q", got, want)
+			f.T.Errorf("max_trailing_logs and status.initialized while unauthorized = %q, want %q", got, want)
 		}
-		f.run(rootTokenEnv + strings.ReplaceAll(doctest.Code(f.t, f.guide, "restore-controller-auth"), "bao-config", "token-config"))
-		f.waitFor("max_trailing_logs to be updated", func() bool {
-			return f.run(rootTokenEnv+"bao read -field=max_trailing_logs sys/storage/raft/autopilot/configuration") == "2345"
+		f.Run(rootTokenEnv + strings.ReplaceAll(doctest.Code(f.T, f.Guide, "restore-controller-auth"), "bao-config", "token-config"))
+		f.WaitFor("max_trailing_logs to be updated", func() bool {
+			return f.Run(rootTokenEnv+"bao read -field=max_trailing_logs sys/storage/raft/autopilot/configuration") == "2345"
 		})
-		f.run("kubectl wait --for=condition=Ready --timeout=4m bao/token")
+		f.Run("kubectl wait --for=condition=Ready --timeout=4m bao/token")
 	})
 	// Behavior 14.
-	f.runStep("serves a renewed external certificate", waitForRenewal)
+	f.RunStep("serves a renewed external certificate", waitForRenewal)
 	// Behavior 5.
-	f.runStep("stops polling the initialization status", func() {
-		if n := f.countInitRequests(""); n != initRequests {
-			f.t.Errorf("got %d sys/init requests after initialization, want 0", n-initRequests)
+	f.RunStep("stops polling the initialization status", func() {
+		if n := countInitRequests(f, ""); n != initRequests {
+			f.T.Errorf("got %d sys/init requests after initialization, want 0", n-initRequests)
 		}
 	})
 }
 
 // startRenewal calls renew and returns a function that waits until the new certificate is served
 // and checks that the pod did not restart.
-func (f *fixture) startRenewal(cluster string, renew func()) (wait func()) {
-	f.t.Helper()
+func startRenewal(f *nodetest.OpenBao, cluster string, renew func()) (wait func()) {
+	f.T.Helper()
 	fingerprint := func() string {
-		return f.run(`address=$(kubectl get service ` + cluster + ` -o jsonpath='{.spec.clusterIP}')
+		return f.Run(`address=$(kubectl get service ` + cluster + ` -o jsonpath='{.spec.clusterIP}')
 openssl s_client -connect $address:8200 </dev/null 2>/dev/null | openssl x509 -noout -fingerprint`)
 	}
 	pod := func() string {
-		return f.run("kubectl get pod " + cluster + "-0 -o jsonpath='{.metadata.uid} {.status.containerStatuses[*].restartCount}'")
+		return f.Run("kubectl get pod " + cluster + "-0 -o jsonpath='{.metadata.uid} {.status.containerStatuses[*].restartCount}'")
 	}
 	oldFingerprint, before := fingerprint(), pod()
 	renew()
 	return func() {
-		f.waitFor("the new certificate to be served", func() bool { return fingerprint() != oldFingerprint })
+		f.WaitFor("the new certificate to be served", func() bool { return fingerprint() != oldFingerprint })
 		if current := pod(); current != before {
-			f.t.Errorf("pod UID and restart counts = %s, want %s", current, before)
+			f.T.Errorf("pod UID and restart counts = %s, want %s", current, before)
 		}
 	}
 }
 
 // testFailedSelfInit tests the "second" cluster, which starts with an invalid initialization
 // request. It runs OpenBao 2.6, which does not reload certificates automatically.
-func (f *fixture) testFailedSelfInit() {
-	binary := filepath.Join(f.t.TempDir(), "bao")
-	if err := os.Symlink(f.serverPath("bao-2.6"), binary); err != nil {
-		f.t.Fatal(err)
+func testFailedSelfInit(f *nodetest.OpenBao) {
+	binary := filepath.Join(f.T.TempDir(), "bao")
+	if err := os.Symlink(f.ServerPath("bao-2.6"), binary); err != nil {
+		f.T.Fatal(err)
 	}
-	f.Import(f.t, Image{Names: []string{"localhost/openbao:2.6"}, User: "100:1000", Binaries: []string{binary}, Entrypoint: []string{"bao"}})
-	f.apply(`apiVersion: kms.baokms.io/v1alpha1
+	f.Import(f.T, node.Image{Names: []string{"localhost/openbao:2.6"}, User: "100:1000", Binaries: []string{binary}, Entrypoint: []string{"bao"}})
+	f.Apply(`apiVersion: kms.baokms.io/v1alpha1
 kind: OpenBaoCluster
 metadata: {name: second, namespace: baokms-openbao}
 spec:
@@ -234,58 +227,58 @@ spec:
     requests: [{name: misspelled, path: sys/oauth/x, data: {type: canary}}]
 `)
 	// Behavior 18.
-	f.runStep("reports the failed initialization request", func() {
-		message := f.retryInitialization("second", "InitializationFailed",
+	f.RunStep("reports the failed initialization request", func() {
+		message := retryInitialization(f, "second", "InitializationFailed",
 			`kubectl patch bao second --type merge -p '{"spec":{"init":{"requests":null}}}'; `)
 		if !strings.Contains(message, "misspelled") || strings.Contains(message, "canary") {
-			f.t.Errorf("condition = %q, want the request's name but not its data", message)
+			f.T.Errorf("condition = %q, want the request's name but not its data", message)
 		}
 	})
 	// Behaviors 16 and 17.
-	f.runStep("serves a renewed certificate", func() {
-		f.startRenewal("second", func() { f.run("kubectl annotate secret second-ca kms.baokms.io/replace-ca=0s") })()
+	f.RunStep("serves a renewed certificate", func() {
+		startRenewal(f, "second", func() { f.Run("kubectl annotate secret second-ca kms.baokms.io/replace-ca=0s") })()
 	})
 	// Behavior 24.
-	f.runStep("adds and removes a read replica", func() {
+	f.RunStep("adds and removes a read replica", func() {
 		for _, n := range []string{"1", "0"} {
-			f.run(`kubectl patch bao second --type merge -p '{"spec":{"readReplicas":{"replicas":` + n + `}}}'`)
-			f.waitFor(n+" read replicas", func() bool {
+			f.Run(`kubectl patch bao second --type merge -p '{"spec":{"readReplicas":{"replicas":` + n + `}}}'`)
+			f.WaitFor(n+" read replicas", func() bool {
 				const fields = `{.status.readReplicas} {.status.voters.joined} {.status.conditions[?(@.type=="Ready")].status}`
-				return f.run("kubectl get bao second -o jsonpath='"+fields+"'") == strings.TrimPrefix(n, "0")+" 1 True"
+				return f.Run("kubectl get bao second -o jsonpath='"+fields+"'") == strings.TrimPrefix(n, "0")+" 1 True"
 			})
 		}
-		f.run("kubectl wait --for=delete --timeout=2m pvc/data-second-read-0")
+		f.Run("kubectl wait --for=delete --timeout=2m pvc/data-second-read-0")
 	})
 	// Behavior 4.
-	f.runStep("restarts a pod to finish a file system resize", func() {
-		f.run(`kubectl patch bao second --type merge -p '{"spec":{"storage":{"size":"20Gi"}}}'
+	f.RunStep("restarts a pod to finish a file system resize", func() {
+		f.Run(`kubectl patch bao second --type merge -p '{"spec":{"storage":{"size":"20Gi"}}}'
 kubectl wait --for=jsonpath='{.spec.resources.requests.storage}'=20Gi --timeout=1m pvc/data-second-0`)
-		pod := f.run("kubectl get pod second-0 -o jsonpath='{.metadata.uid}'")
+		pod := f.Run("kubectl get pod second-0 -o jsonpath='{.metadata.uid}'")
 		// Simulate a storage driver that expanded the volume over five minutes ago. The real kubelet
 		// completes the resize.
 		expandedAt := time.Now().Add(-5*time.Minute - time.Second).UTC().Format(time.RFC3339)
-		f.run(fmt.Sprintf(`volume=$(kubectl get pvc data-second-0 -o jsonpath='{.spec.volumeName}')
+		f.Run(fmt.Sprintf(`volume=$(kubectl get pvc data-second-0 -o jsonpath='{.spec.volumeName}')
 kubectl patch pv $volume --type merge -p '{"spec":{"capacity":{"storage":"20Gi"}}}'
 kubectl patch pvc data-second-0 --subresource=status --type merge -p '{"status":{
 	"allocatedResources":{"storage":"20Gi"},"allocatedResourceStatuses":{"storage":"NodeResizePending"},
 	"conditions":[{"type":"FileSystemResizePending","status":"True","lastTransitionTime":"%s"}]}}'`, expandedAt))
-		f.run(`kubectl wait --for=jsonpath='{.status.capacity.storage}'=20Gi --timeout=4m pvc/data-second-0
+		f.Run(`kubectl wait --for=jsonpath='{.status.capacity.storage}'=20Gi --timeout=4m pvc/data-second-0
 kubectl wait --for=condition=Ready --timeout=4m bao/second`)
-		current := f.run("kubectl get pod second-0 -o jsonpath='{.metadata.uid}'")
-		restarts := f.run("kubectl get events --field-selector involvedObject.name=second,reason=Restart -o name")
+		current := f.Run("kubectl get pod second-0 -o jsonpath='{.metadata.uid}'")
+		restarts := f.Run("kubectl get events --field-selector involvedObject.name=second,reason=Restart -o name")
 		if current == pod || strings.Count(restarts, "\n") != 1 {
-			f.t.Errorf("pod UID before = %s, after = %s, Restart Events = %q; want a new pod and one Event", pod, current, restarts)
+			f.T.Errorf("pod UID before = %s, after = %s, Restart Events = %q; want a new pod and one Event", pod, current, restarts)
 		}
 	})
 }
 
 // testSteadyState checks that the controller neither writes nor polls during an idle minute. The read
 // limit allows two resyncs and a policy verification per cluster; polling one cluster would exceed it.
-func (f *fixture) testSteadyState() {
-	f.run("kubectl wait --for=condition=Ready --timeout=4m bao --all")
-	f.waitFor("the controller to stop writing", func() bool { _, writes := f.measureRequests(5 * time.Second); return len(writes) == 0 })
-	reads, writes := f.measureRequests(time.Minute)
-	f.t.Logf("reads in one minute for three clusters: %v", reads)
+func testSteadyState(f *nodetest.OpenBao) {
+	f.Run("kubectl wait --for=condition=Ready --timeout=4m bao --all")
+	f.WaitFor("the controller to stop writing", func() bool { _, writes := measureRequests(f, 5*time.Second); return len(writes) == 0 })
+	reads, writes := measureRequests(f, time.Minute)
+	f.T.Logf("reads in one minute for three clusters: %v", reads)
 	total := 0
 	for _, n := range reads {
 		total += n
@@ -296,24 +289,24 @@ func (f *fixture) testSteadyState() {
 		}
 	}
 	if len(writes) > 0 || total >= 3*25 {
-		f.t.Errorf("got %d reads and writes %v, want fewer than 75 reads and no writes", total, writes)
+		f.T.Errorf("got %d reads and writes %v, want fewer than 75 reads and no writes", total, writes)
 	}
 }
 
 // measureRequests counts the controller's requests to the API server and token-0 during the given
 // interval.
-func (f *fixture) measureRequests(interval time.Duration) (reads, writes map[string]int) {
-	f.t.Helper()
+func measureRequests(f *nodetest.OpenBao, interval time.Duration) (reads, writes map[string]int) {
+	f.T.Helper()
 	file := filepath.Join(f.LogDir, "audit.log")
 	before, err := os.Stat(file)
 	if err != nil {
-		f.t.Fatal(err)
+		f.T.Fatal(err)
 	}
-	requestsBefore := len(f.loggedRequests())
+	requestsBefore := len(loggedRequests(f))
 	time.Sleep(interval)
 	log, err := os.ReadFile(file)
 	if err != nil {
-		f.t.Fatal(err)
+		f.T.Fatal(err)
 	}
 	reads, writes = map[string]int{}, map[string]int{}
 	for line := range strings.Lines(string(log[before.Size():])) {
@@ -322,7 +315,7 @@ func (f *fixture) measureRequests(interval time.Duration) (reads, writes map[str
 			ObjectRef struct{ Resource, Subresource, Name string }
 		}
 		if err := json.Unmarshal([]byte(line), &e); err != nil {
-			f.t.Fatal(err)
+			f.T.Fatal(err)
 		}
 		description := fmt.Sprint(e.Verb, " ", e.ObjectRef)
 		switch {
@@ -335,7 +328,7 @@ func (f *fixture) measureRequests(interval time.Duration) (reads, writes map[str
 			writes[description]++
 		}
 	}
-	for _, r := range f.loggedRequests()[requestsBefore:] {
+	for _, r := range loggedRequests(f)[requestsBefore:] {
 		switch {
 		case r == "GET /v1/sys/health": // kubelet's probes
 		case strings.HasPrefix(r, "GET "):

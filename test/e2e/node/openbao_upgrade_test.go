@@ -1,4 +1,4 @@
-package node
+package node_test
 
 import (
 	"context"
@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/baokms/baokms/internal/provider/kms"
+	"github.com/baokms/baokms/test/framework/node"
+	"github.com/baokms/baokms/test/framework/node/nodetest"
 )
 
 // TestOpenBaoOperationsAsRoot operates a cluster that a provider depends on. It upgrades from 2.6
@@ -19,47 +21,47 @@ import (
 // It then restricts the policies.
 func TestOpenBaoOperationsAsRoot(t *testing.T) {
 	t.Parallel()
-	f := newFixture(t)
+	f := nodetest.StartOpenBao(t)
 	for name, binary := range map[string]string{"localhost/openbao:2.6": "bao-2.6", "localhost/openbao:again": "bao"} {
 		link := filepath.Join(t.TempDir(), "bao") // the pods run the binary by this name
-		if err := os.Symlink(filepath.Join(f.binDir, "servers", binary), link); err != nil {
+		if err := os.Symlink(filepath.Join(f.BinDir, "servers", binary), link); err != nil {
 			t.Fatal(err)
 		}
-		f.Import(t, Image{Names: []string{name}, User: "100:1000", Binaries: []string{link}, Entrypoint: []string{"bao"}})
+		f.Import(t, node.Image{Names: []string{name}, User: "100:1000", Binaries: []string{link}, Entrypoint: []string{"bao"}})
 	}
-	f.apply(strings.NewReplacer("version: 2.7.2", "version: 2.6.2", "localhost/openbao:test", "localhost/openbao:2.6").Replace(f.Spec))
-	f.waitReady()
-	f.logIn()
+	f.Apply(strings.NewReplacer("version: 2.7.2", "version: 2.6.2", "localhost/openbao:test", "localhost/openbao:2.6").Replace(f.Spec))
+	f.WaitReady()
+	f.LogIn()
 	f.RunGuide("enable-snapshots")
 	socket := f.InstallProvider()
-	f.runStep("RollingUpdate", func() { f.testUpgrade(socket, "RollingUpdate", "localhost/openbao:test") })
-	f.runStep("BlueGreen", func() { f.testUpgrade(socket, "BlueGreen", "localhost/openbao:again") })
-	f.runStep("policy reconciliation", func() { f.testPolicyReconciliation(socket) })
+	f.RunStep("RollingUpdate", func() { testUpgrade(f, socket, "RollingUpdate", "localhost/openbao:test") })
+	f.RunStep("BlueGreen", func() { testUpgrade(f, socket, "BlueGreen", "localhost/openbao:again") })
+	f.RunStep("policy reconciliation", func() { testPolicyReconciliation(f, socket) })
 }
 
 // testUpgrade upgrades to 2.7 with the given image while repeatedly killing the controller, so each
 // instance must resume the upgrade. Deleting the Lease lets the next instance start immediately.
 // Each instance runs longer than the previous one, which guarantees progress on a slow machine.
-func (f *fixture) testUpgrade(socket, strategy, image string) {
-	f.t.Helper()
-	load := startLoad(f.t, socket, 32)
-	f.runAdaptedGuide("upgrade-version", "openbao/openbao:2.7.2", image, "RollingUpdate", strategy)
+func testUpgrade(f *nodetest.OpenBao, socket, strategy, image string) {
+	f.T.Helper()
+	load := startLoad(f.T, socket, 32)
+	f.RunAdaptedGuide("upgrade-version", "openbao/openbao:2.7.2", image, "RollingUpdate", strategy)
 	lifetimeSeconds := 6
-	f.waitFor("all voters to run "+image, func() bool {
+	f.WaitFor("all voters to run "+image, func() bool {
 		lifetimeSeconds += 3
-		f.run(fmt.Sprintf(`kubectl delete pod --selector app.kubernetes.io/name=bao-kms-openbao --grace-period=0 --force
+		f.Run(fmt.Sprintf(`kubectl delete pod --selector app.kubernetes.io/name=bao-kms-openbao --grace-period=0 --force
 			kubectl delete lease bao-kms-openbao
 			kubectl wait --for=condition=Ready --timeout=%ds bao/bao || true`, lifetimeSeconds))
 		const listImages = `kubectl get pods --selector kms.baokms.io/role=voter -o jsonpath='{.items[*].spec.containers[0].image}'`
-		return f.getCluster().Status.Upgrade == nil && f.run(listImages) == strings.Join([]string{image, image, image}, " ")
+		return f.GetCluster().Status.Upgrade == nil && f.Run(listImages) == strings.Join([]string{image, image, image}, " ")
 	})
-	f.waitReady()
-	load.stopAndVerify(f.t)
-	if members := f.runAdaptedGuide("verify-upgrade"); strings.Count(members, " 2.7.2\n") != 3 {
-		f.t.Errorf("members after the upgrade:\n%s\nwant three with version 2.7.2", members)
+	f.WaitReady()
+	load.stopAndVerify(f.T)
+	if members := f.RunAdaptedGuide("verify-upgrade"); strings.Count(members, " 2.7.2\n") != 3 {
+		f.T.Errorf("members after the upgrade:\n%s\nwant three with version 2.7.2", members)
 	}
-	if c := f.getCluster(); c.Status.Version != "2.7.2" || c.Status.LastSnapshot == nil {
-		f.t.Errorf("status after the upgrade = %+v, want version 2.7.2 and a snapshot", c.Status)
+	if c := f.GetCluster(); c.Status.Version != "2.7.2" || c.Status.LastSnapshot == nil {
+		f.T.Errorf("status after the upgrade = %+v, want version 2.7.2 and a snapshot", c.Status)
 	}
 }
 
@@ -133,7 +135,7 @@ func (c *loadGenerator) stopAndVerify(t *testing.T) {
 		c.successes, c.failures, c.longestOutage, c.maxLatency)
 	// Calls fail during elections and fail fast while the circuit breaker is open, so the number
 	// of failures is not meaningful.
-	if c.successes == 0 || c.longestOutage > stallTimeout {
+	if c.successes == 0 || c.longestOutage > nodetest.StallTimeout {
 		t.Errorf("the provider was unavailable for %v, want it to keep serving during the upgrade", c.longestOutage)
 	}
 }
@@ -143,70 +145,70 @@ var approvalCommandPattern = regexp.MustCompile(`kubectl .*\| bao policy write \
 // testPolicyReconciliation covers behaviors 26 to 39: the controller restores a modified policy
 // within five minutes and writes only policies that an administrator approved. Instead of waiting,
 // the test backdates the timestamps in the status, which also triggers a reconciliation.
-func (f *fixture) testPolicyReconciliation(socket string) {
-	f.t.Helper()
+func testPolicyReconciliation(f *nodetest.OpenBao, socket string) {
+	f.T.Helper()
 	client, err := kms.NewClient(socket)
 	if err != nil {
-		f.t.Fatal(err)
+		f.T.Fatal(err)
 	}
 	defer func() { _ = client.Close() }()
 	canEncrypt := func() bool {
-		_, err := client.Encrypt(f.t.Context(), "policies", []byte("a seed"))
+		_, err := client.Encrypt(f.T.Context(), "policies", []byte("a seed"))
 		return err == nil
 	}
 	const restrictPolicy = "echo 'path \"transit-kms/keys/workload-a\" { capabilities = [\"read\"] }' | " +
 		"bao policy write transit-kms/workload-a -\n"
 	setTimestamp := func(field, when string) {
-		f.run(`kubectl patch openbaocluster bao --subresource=status --type merge \
+		f.Run(`kubectl patch openbaocluster bao --subresource=status --type merge \
 			--patch '{"status":{"policies":{"` + field + `":"'$(date -ud '` + when + `' +%FT%TZ)'"}}}'`)
 	}
 	backdate := func(field string) { setTimestamp(field, "1 hour ago") }
 	policyReason := func() string {
-		return f.run(`kubectl get openbaocluster bao -o jsonpath='{.status.conditions[?(@.type=="PolicyReconciliationReady")].reason}'`)
+		return f.Run(`kubectl get openbaocluster bao -o jsonpath='{.status.conditions[?(@.type=="PolicyReconciliationReady")].reason}'`)
 	}
 
 	setTimestamp("lastVerified", "now")
-	f.run(restrictPolicy)
-	f.waitFor("Encrypt to be denied", func() bool { return !canEncrypt() })
-	f.run(`kubectl delete pod --selector app.kubernetes.io/name=bao-kms-openbao
+	f.Run(restrictPolicy)
+	f.WaitFor("Encrypt to be denied", func() bool { return !canEncrypt() })
+	f.Run(`kubectl delete pod --selector app.kubernetes.io/name=bao-kms-openbao
 		kubectl patch openbaocluster bao --type merge --patch '{"spec":{"snapshots":{"keep":27}}}'
 				generation=$(kubectl get openbaocluster bao -o jsonpath='{.metadata.generation}')
 		kubectl wait --for=jsonpath='{.status.observedGeneration}'=$generation --timeout=2m openbaocluster/bao`)
 	// Behaviors 30 and 35: the five-minute interval survives restarts and unrelated spec changes.
 	if canEncrypt() {
-		f.t.Error("the policy was restored before the verification interval elapsed")
+		f.T.Error("the policy was restored before the verification interval elapsed")
 	}
 	backdate("lastVerified")
-	f.waitFor("the approved policy to be restored", canEncrypt) // behaviors 28 and 36
+	f.WaitFor("the approved policy to be restored", canEncrypt) // behaviors 28 and 36
 
-	f.run("bao policy delete baokms-approval\n" + restrictPolicy)
+	f.Run("bao policy delete baokms-approval\n" + restrictPolicy)
 	backdate("lastVerified")
-	f.waitFor("ApprovalMissing", func() bool { return policyReason() == "ApprovalMissing" }) // behaviors 34, 37 and 38
+	f.WaitFor("ApprovalMissing", func() bool { return policyReason() == "ApprovalMissing" }) // behaviors 34, 37 and 38
 	// Behavior 27: a policy failure does not block the reconciliation of other resources.
-	f.run(`kubectl delete service bao-internal; kubectl wait --for=create --timeout=1m service/bao-internal`)
+	f.Run(`kubectl delete service bao-internal; kubectl wait --for=create --timeout=1m service/bao-internal`)
 	backdate("retryAfter")
 	backdate("retryAfter")
 	// Behavior 39: one Event for PolicyReconciliationReady and one for Degraded.
 	countEvents := func() int {
-		return strings.Count(f.run("kubectl get events --field-selector reason=ApprovalMissing -o name"), "\n")
+		return strings.Count(f.Run("kubectl get events --field-selector reason=ApprovalMissing -o name"), "\n")
 	}
-	f.waitFor("the Events to be recorded", func() bool { return countEvents() >= 2 })
+	f.WaitFor("the Events to be recorded", func() bool { return countEvents() >= 2 })
 	if got := countEvents(); got != 2 {
-		f.t.Errorf("repeated identical failures produced %d Events, want 2", got)
+		f.T.Errorf("repeated identical failures produced %d Events, want 2", got)
 	}
-	message := f.getCondition("bao", "PolicyReconciliationReady")
+	message := f.GetCondition("bao", "PolicyReconciliationReady")
 	approve := approvalCommandPattern.FindString(message)
 	if approve == "" {
-		f.t.Fatalf("the condition contains no approval command: %s", message)
+		f.T.Fatalf("the condition contains no approval command: %s", message)
 	}
-	f.run(approve)
+	f.Run(approve)
 	backdate("retryAfter")
-	f.waitFor("the policy to be restored after reapproval", canEncrypt)
+	f.WaitFor("the policy to be restored after reapproval", canEncrypt)
 
 	// Behaviors 29 and 31: a new key is reconciled immediately, and its missing approval does not
 	// block the other policies.
-	f.run(restrictPolicy + `kubectl patch openbaocluster bao --type json \
+	f.Run(restrictPolicy + `kubectl patch openbaocluster bao --type json \
 		--patch '[{"op":"add","path":"/spec/kmsKeys/-","value":{"mountPath":"transit-kms","keyName":"workload-b"}}]'`)
-	f.waitFor("ApprovalMissing for the new policy", func() bool { return policyReason() == "ApprovalMissing" })
-	f.waitFor("the existing policy to be restored", canEncrypt)
+	f.WaitFor("ApprovalMissing for the new policy", func() bool { return policyReason() == "ApprovalMissing" })
+	f.WaitFor("the existing policy to be restored", canEncrypt)
 }

@@ -25,7 +25,7 @@ func TestMain(m *testing.M) { testenv.Main(m, 1) }
 func TestCurrentKubernetes(t *testing.T) { runScenario(t) }
 
 func TestOldestKubernetes(t *testing.T) {
-	t.Setenv("KUBEBUILDER_ASSETS", findOldestBinaries(t))
+	t.Setenv(framework.ControlPlaneEnv, findOldestBinaries(t))
 	runScenario(t)
 }
 

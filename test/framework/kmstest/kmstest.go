@@ -7,6 +7,9 @@ import (
 	"os"
 	"testing"
 
+	"golang.org/x/sync/errgroup"
+
+	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/test/framework"
 	"github.com/baokms/baokms/test/framework/testenv"
 )
@@ -31,4 +34,21 @@ func ReadFile(t *testing.T, path string) string {
 func StartOpenBao(t *testing.T) *framework.OpenBao {
 	t.Helper()
 	return testenv.OpenBao(t, framework.OpenBaoOptions{})
+}
+
+// RunParallel calls fn for each index below n, with at most 16 concurrent calls.
+func RunParallel(t *testing.T, n int, fn func(i int) error) {
+	t.Helper()
+	var group errgroup.Group
+	group.SetLimit(16)
+	for i := range n {
+		group.Go(func() error { return fn(i) })
+	}
+	must.Succeed(t, group.Wait())
+}
+
+// FastRotationConfig returns provider settings that detect a rotation quickly and promote the new
+// version after delay.
+func FastRotationConfig(delay string) map[string]any {
+	return map[string]any{"status.probeInterval": "500ms", "rotation.requireStableObservationCount": 2, "rotation.activationDelay": delay}
 }

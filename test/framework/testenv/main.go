@@ -25,7 +25,7 @@ var shared struct {
 // server.
 func SharedOpenBao(t testing.TB, o framework.OpenBaoOptions) *framework.OpenBao {
 	t.Helper()
-	requireBackend(t)
+	Binaries(t)
 	shared.start.Do(func() {
 		if shared.dir, shared.err = os.MkdirTemp("", "bk"); shared.err != nil {
 			return

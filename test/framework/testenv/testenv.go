@@ -8,22 +8,11 @@ import (
 
 	"k8s.io/client-go/kubernetes"
 
-	"github.com/baokms/baokms/internal/testutil/prereq"
 	"github.com/baokms/baokms/test/framework"
 )
 
 // logLines is the number of lines of each server log that a failed test prints.
 const logLines = 60
-
-// Binaries returns the paths of the test servers and the project's binaries.
-func Binaries(t testing.TB) framework.Binaries {
-	t.Helper()
-	binaries, err := framework.FindBinaries()
-	if err != nil {
-		t.Fatal(err)
-	}
-	return binaries
-}
 
 // Address returns an unused loopback host:port that no other test receives.
 func Address(t testing.TB) string {
@@ -60,18 +49,10 @@ func CA(t testing.TB) *framework.CA {
 	return ca
 }
 
-// requireBackend reports a missing prerequisite if Vault is selected but not installed.
-func requireBackend(t testing.TB) {
-	t.Helper()
-	if _, err := os.Stat(Binaries(t).OpenBao); err != nil && framework.UsesVault() {
-		prereq.Missing(t, "Vault is not installed; install micromamba and run `make servers`, or set %s", framework.VaultEnv)
-	}
-}
-
 // OpenBao starts OpenBao. Dir defaults to a temporary directory.
 func OpenBao(t testing.TB, o framework.OpenBaoOptions) *framework.OpenBao {
 	t.Helper()
-	requireBackend(t)
+	Binaries(t)
 	if o.Dir == "" {
 		o.Dir = Dir(t)
 	}
@@ -86,7 +67,7 @@ func OpenBao(t testing.TB, o framework.OpenBaoOptions) *framework.OpenBao {
 // OpenBaoCluster starts a three-node Raft cluster. Dir defaults to a temporary directory.
 func OpenBaoCluster(t testing.TB, o framework.OpenBaoOptions) *framework.OpenBaoCluster {
 	t.Helper()
-	requireBackend(t)
+	Binaries(t)
 	if o.Dir == "" {
 		o.Dir = Dir(t)
 	}
@@ -116,6 +97,7 @@ func Balancer(t testing.TB, b *framework.Balancer, err error) *framework.Balance
 // Etcd starts etcd. Dir defaults to a temporary directory.
 func Etcd(t testing.TB, o framework.EtcdOptions) *framework.Etcd {
 	t.Helper()
+	Binaries(t)
 	if o.Dir == "" {
 		o.Dir = Dir(t)
 	}
@@ -130,6 +112,7 @@ func Etcd(t testing.TB, o framework.EtcdOptions) *framework.Etcd {
 // APIServer starts an API server. Dir defaults to a temporary directory, and Etcd to a new server.
 func APIServer(t testing.TB, o framework.APIServerOptions) *framework.APIServer {
 	t.Helper()
+	Binaries(t)
 	if o.Dir == "" {
 		o.Dir = Dir(t)
 	}
@@ -173,6 +156,7 @@ func ProviderFiles(t testing.TB, bao *framework.OpenBao, c framework.ProviderCon
 // StartProvider starts a provider with existing files.
 func StartProvider(t testing.TB, o framework.ProviderOptions) *framework.Provider {
 	t.Helper()
+	Binaries(t)
 	provider, err := framework.StartProvider(t.Context(), o)
 	if err != nil {
 		t.Fatal(err)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/api/v1alpha1"
+	"github.com/baokms/baokms/test/framework/managertest"
 )
 
 // The KMSNodeReport schema must not prune or alter any field of a provider's report.
@@ -23,52 +24,39 @@ func TestNodeReportRoundTrip(t *testing.T) {
 	t.Parallel()
 	for _, file := range []string{"node-healthy.json", "node-rotating.json", "node-starting.json"} {
 		t.Run(file, func(t *testing.T) {
-			want := loadDocument[report.NodeReport](t, file)
-			o := createObject(t, newObject("KMSNodeReport", want.Provider.Name+"."+uniqueName(t, "node"),
-				fields{"spec": fields{"providerName": want.Provider.Name, "nodeName": uniqueName(t, "node")}}))
-			o.Object["status"] = normalizeJSON(fields{
+			want := managertest.LoadDocument[report.NodeReport](t, file)
+			o := managertest.CreateObject(t, managertest.NewObject("KMSNodeReport", want.Provider.Name+"."+managertest.UniqueName(t, "node"),
+				managertest.Fields{"spec": managertest.Fields{"providerName": want.Provider.Name, "nodeName": managertest.UniqueName(t, "node")}}))
+			o.Object["status"] = managertest.NormalizeJSON(managertest.Fields{
 				"observedAt": "2026-11-30T06:15:00Z",
 				"report":     loadReportFields(file),
 				"retirementPlans": []any{
-					fields{"beforeVersion": 2, "plan": loadReportFields("plan-nothing-to-do.json")},
-					fields{"beforeVersion": 3, "plan": loadReportFields("plan.json")},
-					fields{"beforeVersion": 4, "problem": loadReportFields("problem.json")},
+					managertest.Fields{"beforeVersion": 2, "plan": loadReportFields("plan-nothing-to-do.json")},
+					managertest.Fields{"beforeVersion": 3, "plan": loadReportFields("plan.json")},
+					managertest.Fields{"beforeVersion": 4, "problem": loadReportFields("problem.json")},
 				},
 			})
-			written := normalizeJSON(o.Object["status"].(map[string]any))
-			if err := env.client.Status().Update(t.Context(), o, strict); err != nil {
+			written := managertest.NormalizeJSON(o.Object["status"].(map[string]any))
+			if err := managertest.Env.Client.Status().Update(t.Context(), o, strict); err != nil {
 				t.Fatal(err)
 			}
-			if got := getObject(t, o).Object["status"]; !reflect.DeepEqual(got, written) {
+			if got := managertest.GetObject(t, o).Object["status"]; !reflect.DeepEqual(got, written) {
 				t.Errorf("stored status:\n%v\nwant:\n%v", got, written)
 			}
 
 			var typed v1alpha1.KMSNodeReport
 			typed.Name = o.GetName()
-			getObject(t, &typed)
+			managertest.GetObject(t, &typed)
 			assertSameDocument(t, typed.Status.Report, want)
 			if plans := typed.Status.RetirementPlans; len(plans) != 3 {
 				t.Errorf("got %d retirement plans, want 3", len(plans))
 			} else {
-				assertSameDocument(t, plans[0].Plan, loadDocument[report.RetirementPlan](t, "plan-nothing-to-do.json"))
-				assertSameDocument(t, plans[1].Plan, loadDocument[report.RetirementPlan](t, "plan.json"))
-				assertSameDocument(t, plans[2].Problem, loadDocument[report.Problem](t, "problem.json"))
+				assertSameDocument(t, plans[0].Plan, managertest.LoadDocument[report.RetirementPlan](t, "plan-nothing-to-do.json"))
+				assertSameDocument(t, plans[1].Plan, managertest.LoadDocument[report.RetirementPlan](t, "plan.json"))
+				assertSameDocument(t, plans[2].Problem, managertest.LoadDocument[report.Problem](t, "problem.json"))
 			}
 		})
 	}
-}
-
-func loadDocument[D report.Document](t testing.TB, file string) *D {
-	t.Helper()
-	doc, err := os.ReadFile(filepath.Join(env.root, "api", "report", "testdata", file))
-	if err != nil {
-		t.Fatal(err)
-	}
-	d, err := report.Decode[D](doc)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return d
 }
 
 // assertSameDocument compares two documents in the canonical encoding that report.Decode requires.
@@ -103,16 +91,16 @@ func TestLargestReport(t *testing.T) {
 		hash := strings.Repeat("A", 38) + string([]byte{
 			'A' + byte(i/17576%26), 'A' + byte(i/676%26), 'A' + byte(i/26%26), 'A' + byte(i%26), 'A',
 		})
-		snapshots = append(snapshots, fields{"keyIdHash": hash, "transitVersion": i + 1, "state": "removed"})
+		snapshots = append(snapshots, managertest.Fields{"keyIdHash": hash, "transitVersion": i + 1, "state": "removed"})
 	}
 	r["snapshots"] = snapshots
-	o := createObject(t, newObject("KMSNodeReport", "p."+uniqueName(t, "node"),
-		fields{"spec": fields{"providerName": "p", "nodeName": uniqueName(t, "node")}}))
-	o.Object["status"] = normalizeJSON(fields{"report": r, "retirementPlans": generateRetirementPlans(256)})
-	if err := env.client.Status().Update(t.Context(), o, strict); err != nil {
+	o := managertest.CreateObject(t, managertest.NewObject("KMSNodeReport", "p."+managertest.UniqueName(t, "node"),
+		managertest.Fields{"spec": managertest.Fields{"providerName": "p", "nodeName": managertest.UniqueName(t, "node")}}))
+	o.Object["status"] = managertest.NormalizeJSON(managertest.Fields{"report": r, "retirementPlans": generateRetirementPlans(256)})
+	if err := managertest.Env.Client.Status().Update(t.Context(), o, strict); err != nil {
 		t.Fatal(err)
 	}
-	got, _, err := unstructured.NestedSlice(getObject(t, o).Object, "status", "report", "snapshots")
+	got, _, err := unstructured.NestedSlice(managertest.GetObject(t, o).Object, "status", "report", "snapshots")
 	if err != nil || len(got) != 8192 {
 		t.Errorf("got %d snapshots and error %v, want 8192 snapshots", len(got), err)
 	}
@@ -120,7 +108,7 @@ func TestLargestReport(t *testing.T) {
 
 func TestSamples(t *testing.T) {
 	t.Parallel()
-	dir := filepath.Join(env.root, "config", "samples")
+	dir := filepath.Join(managertest.Env.Root, "config", "samples")
 	var list struct{ Resources []string }
 	doc, err := os.ReadFile(filepath.Join(dir, "kustomization.yaml"))
 	if err != nil {
@@ -142,7 +130,7 @@ func TestSamples(t *testing.T) {
 			if o.GetNamespace() != "" {
 				o.SetNamespace("default") // The config/openbao namespace may not exist.
 			}
-			if err := env.client.Create(t.Context(), o.DeepCopy(), client.DryRunAll, strict); err != nil {
+			if err := managertest.Env.Client.Create(t.Context(), o.DeepCopy(), client.DryRunAll, strict); err != nil {
 				t.Error(err)
 			}
 		})
@@ -151,7 +139,7 @@ func TestSamples(t *testing.T) {
 
 func loadSample(t *testing.T, file string) *unstructured.Unstructured {
 	t.Helper()
-	doc, err := os.ReadFile(filepath.Join(env.root, "config", "samples", file))
+	doc, err := os.ReadFile(filepath.Join(managertest.Env.Root, "config", "samples", file))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -169,19 +157,19 @@ func TestDefaults(t *testing.T) {
 	t.Parallel()
 	cases := []struct {
 		name             string
-		change           fields
+		change           managertest.Fields
 		maxAge, settling string
 	}{
 		{"omitted", nil, "3m", "5m"},
-		{"specified", fields{"reportMaxAge": "90s", "settleTime": "1h30m"}, "90s", "1h30m"},
-		{"zero settle time", fields{"settleTime": "0s"}, "3m", "0s"},
+		{"specified", managertest.Fields{"reportMaxAge": "90s", "settleTime": "1h30m"}, "90s", "1h30m"},
+		{"zero settle time", managertest.Fields{"settleTime": "0s"}, "3m", "0s"},
 	}
 	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {
-			plan := getObject(t, createObject(t, newObject("KMSRotationPlan", uniqueName(t, "plan"), fields{"spec": planSpec(c.change)})))
+			plan := managertest.GetObject(t, managertest.CreateObject(t, managertest.NewObject("KMSRotationPlan", managertest.UniqueName(t, "plan"), managertest.Fields{"spec": planSpec(c.change)})))
 			// The default makes clients that check observedGeneration wait for the first
 			// reconciliation.
-			if got, want := plan.Object["status"], any(fields{"observedGeneration": int64(-1)}); !reflect.DeepEqual(got, want) {
+			if got, want := plan.Object["status"], any(managertest.Fields{"observedGeneration": int64(-1)}); !reflect.DeepEqual(got, want) {
 				t.Errorf("status %v, want %v", got, want)
 			}
 			got := plan.Object["spec"].(map[string]any)
@@ -191,15 +179,15 @@ func TestDefaults(t *testing.T) {
 			// No other field is defaulted.
 			delete(got, "reportMaxAge")
 			delete(got, "settleTime")
-			if want := normalizeJSON(planSpec(nil)); !reflect.DeepEqual(got, want) {
+			if want := managertest.NormalizeJSON(planSpec(nil)); !reflect.DeepEqual(got, want) {
 				t.Errorf("spec %v, want %v", got, want)
 			}
 		})
 	}
 	t.Run("Go zero values", func(t *testing.T) {
-		plan := &v1alpha1.KMSRotationPlan{ObjectMeta: metav1.ObjectMeta{Name: uniqueName(t, "plan")}}
+		plan := &v1alpha1.KMSRotationPlan{ObjectMeta: metav1.ObjectMeta{Name: managertest.UniqueName(t, "plan")}}
 		plan.Spec.ProviderName, plan.Spec.Nodes.Names = "p", []string{"cp-1"}
-		createObject(t, plan)
+		managertest.CreateObject(t, plan)
 		if plan.Status.ObservedGeneration != -1 {
 			t.Errorf("status = %+v, want observedGeneration -1", plan.Status)
 		}

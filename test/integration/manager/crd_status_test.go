@@ -12,6 +12,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/baokms/baokms/api/v1alpha1"
+	"github.com/baokms/baokms/test/framework/managertest"
 	"github.com/baokms/baokms/test/framework/testenv"
 )
 
@@ -19,7 +20,7 @@ import (
 // includes the columns of -o wide.
 func getTableRow(t *testing.T, resource, name string, wide bool) (columns []string, row map[string]any) {
 	t.Helper()
-	raw, err := testenv.Client(t, env.api).Discovery().RESTClient().Get().
+	raw, err := testenv.Client(t, managertest.Env.API).Discovery().RESTClient().Get().
 		AbsPath("/apis/kms.baokms.io/v1alpha1", resource, name).
 		SetHeader("Accept", "application/json;as=Table;v=v1;g=meta.k8s.io").DoRaw(t.Context())
 	if err != nil {
@@ -49,9 +50,9 @@ func newCondition(kind string, status metav1.ConditionStatus) metav1.Condition {
 
 func TestPlanColumns(t *testing.T) {
 	t.Parallel()
-	plan := &v1alpha1.KMSRotationPlan{ObjectMeta: metav1.ObjectMeta{Name: uniqueName(t, "plan")}}
+	plan := &v1alpha1.KMSRotationPlan{ObjectMeta: metav1.ObjectMeta{Name: managertest.UniqueName(t, "plan")}}
 	plan.Spec.ProviderName, plan.Spec.Nodes.Names = "openbao-kms-workload-a", []string{"cp-1"}
-	createObject(t, plan)
+	managertest.CreateObject(t, plan)
 
 	columns, row := getTableRow(t, "kmsrotationplans", plan.Name, false)
 	if want := []string{"Name", "Phase", "Version", "Nodes", "Ready", "Retirement", "Next", "Age"}; !slices.Equal(columns, want) {
@@ -69,7 +70,7 @@ func TestPlanColumns(t *testing.T) {
 	plan.Status.Conditions = []metav1.Condition{
 		newCondition(v1alpha1.ConditionConverged, metav1.ConditionTrue), newCondition(v1alpha1.ConditionReady, metav1.ConditionFalse),
 	}
-	if err := env.client.Status().Update(t.Context(), plan, strict); err != nil {
+	if err := managertest.Env.Client.Status().Update(t.Context(), plan, strict); err != nil {
 		t.Fatal(err)
 	}
 	_, row = getTableRow(t, "kmsrotationplans", plan.Name, true)
@@ -83,8 +84,8 @@ func TestPlanColumns(t *testing.T) {
 
 func TestNodeReportColumns(t *testing.T) {
 	t.Parallel()
-	o := createObject(t, newObject("KMSNodeReport", "openbao-kms-workload-a."+uniqueName(t, "cp-1"),
-		fields{"spec": fields{"providerName": "openbao-kms-workload-a", "nodeName": uniqueName(t, "cp-1")}}))
+	o := managertest.CreateObject(t, managertest.NewObject("KMSNodeReport", "openbao-kms-workload-a."+managertest.UniqueName(t, "cp-1"),
+		managertest.Fields{"spec": managertest.Fields{"providerName": "openbao-kms-workload-a", "nodeName": managertest.UniqueName(t, "cp-1")}}))
 	columns, _ := getTableRow(t, "kmsnodereports", o.GetName(), false)
 	if want := []string{
 		"Name", "Reachable", "Ready", "Version", "Rotation", "Preflight", "Encrypting", "Seen", "Age",
@@ -102,13 +103,13 @@ func TestNodeReportColumns(t *testing.T) {
 		t.Fatal(err)
 	}
 	reachable["report"] = loadReportFields("node-rotating.json")
-	o.Object["status"] = normalizeJSON(reachable)
-	if err := env.client.Status().Update(t.Context(), o, strict); err != nil {
+	o.Object["status"] = managertest.NormalizeJSON(reachable)
+	if err := managertest.Env.Client.Status().Update(t.Context(), o, strict); err != nil {
 		t.Fatal(err)
 	}
 	_, row := getTableRow(t, "kmsnodereports", o.GetName(), true)
 	delete(row, "Age")
-	want := map[string]any{"Name": o.GetName(), "Provider": "openbao-kms-workload-a", "Node": uniqueName(t, "cp-1"),
+	want := map[string]any{"Name": o.GetName(), "Provider": "openbao-kms-workload-a", "Node": managertest.UniqueName(t, "cp-1"),
 		"Reachable": "False", "Ready": true, "Version": 2.0,
 		"Rotation": "pending", "Preflight": "warn", "Encrypting": "Unknown", "Seen": "121m"}
 	if fmt.Sprint(row) != fmt.Sprint(want) {
@@ -119,41 +120,41 @@ func TestNodeReportColumns(t *testing.T) {
 // Printer columns and scripts rely on these constraints.
 func TestPlanStatusValidation(t *testing.T) {
 	t.Parallel()
-	plan := createObject(t, newObject("KMSRotationPlan", uniqueName(t, "plan"), fields{"spec": planSpec(nil)}))
-	node := func(f fields) fields {
+	plan := managertest.CreateObject(t, managertest.NewObject("KMSRotationPlan", managertest.UniqueName(t, "plan"), managertest.Fields{"spec": planSpec(nil)}))
+	node := func(f managertest.Fields) managertest.Fields {
 		f["name"] = "cp-1"
 		f["ready"] = true
-		return fields{"nodes": []any{f}}
+		return managertest.Fields{"nodes": []any{f}}
 	}
 	cases := []struct {
 		name   string
-		status fields
+		status managertest.Fields
 		field  string // empty if the status is valid
 		detail string
 	}{
-		{"unknown phase", fields{"phase": "Done"}, "status.phase", `Unsupported value: "Done"`},
-		{"unknown retirement state", node(fields{"retirement": fields{"state": "Done"}}),
+		{"unknown phase", managertest.Fields{"phase": "Done"}, "status.phase", `Unsupported value: "Done"`},
+		{"unknown retirement state", node(managertest.Fields{"retirement": managertest.Fields{"state": "Done"}}),
 			"status.nodes[0].retirement.state", `Unsupported value: "Done"`},
-		{"retirement state Changed", node(fields{"retirement": fields{"state": "Changed"}}), "", ""},
-		{"duplicate node", fields{"nodes": []any{fields{"name": "a", "ready": true}, fields{"name": "a", "ready": true}}},
+		{"retirement state Changed", node(managertest.Fields{"retirement": managertest.Fields{"state": "Changed"}}), "", ""},
+		{"duplicate node", managertest.Fields{"nodes": []any{managertest.Fields{"name": "a", "ready": true}, managertest.Fields{"name": "a", "ready": true}}},
 			"status.nodes[1]", "Duplicate value"},
-		{"node without ready", fields{"nodes": []any{fields{"name": "a"}}}, "status.nodes[0].ready", "Required value"},
-		{"unknown field", fields{"phases": "Retired"}, "status.phases", "unknown field"},
+		{"node without ready", managertest.Fields{"nodes": []any{managertest.Fields{"name": "a"}}}, "status.nodes[0].ready", "Required value"},
+		{"unknown field", managertest.Fields{"phases": "Retired"}, "status.phases", "unknown field"},
 	}
 	for _, phase := range []v1alpha1.Phase{v1alpha1.Observing, v1alpha1.Rotating, v1alpha1.Settling, v1alpha1.Steady,
 		v1alpha1.Rewriting, v1alpha1.Retiring, v1alpha1.Degraded} {
 		cases = append(cases, struct {
 			name   string
-			status fields
+			status managertest.Fields
 			field  string
 			detail string
-		}{string(phase), fields{"phase": phase}, "", ""})
+		}{string(phase), managertest.Fields{"phase": phase}, "", ""})
 	}
 	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {
 			o := plan.DeepCopy()
-			o.Object["status"] = normalizeJSON(c.status)
-			err := env.client.Status().Update(t.Context(), o, client.DryRunAll, strict)
+			o.Object["status"] = managertest.NormalizeJSON(c.status)
+			err := managertest.Env.Client.Status().Update(t.Context(), o, client.DryRunAll, strict)
 			if c.field != "" {
 				assertRejected(t, err, c.field, c.detail)
 			} else if err != nil {

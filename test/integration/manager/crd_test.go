@@ -15,6 +15,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/baokms/baokms/api/v1alpha1"
+	"github.com/baokms/baokms/test/framework/managertest"
 	"github.com/baokms/baokms/test/framework/testenv"
 )
 
@@ -22,28 +23,6 @@ const digest = "sha256:00112233445566778899aabbccddeeff00112233445566778899aabbc
 
 // strict rejects unknown fields, as kubectl does.
 const strict = client.FieldValidation("Strict")
-
-// newObject returns a custom resource that contains only the given fields.
-func newObject(kind, name string, fields map[string]any) *unstructured.Unstructured {
-	o := &unstructured.Unstructured{Object: normalizeJSON(fields)}
-	o.SetGroupVersionKind(v1alpha1.GroupVersion.WithKind(kind))
-	o.SetName(name)
-	return o
-}
-
-// normalizeJSON converts values to the types that unstructured objects use.
-func normalizeJSON(fields map[string]any) map[string]any {
-	doc, err := json.Marshal(fields)
-	if err != nil {
-		panic(err)
-	}
-	u := new(unstructured.Unstructured)
-	// Unlike encoding/json, the unstructured decoder preserves integers.
-	if err := u.UnmarshalJSON([]byte(`{"apiVersion":"v1","kind":"x","fields":` + string(doc) + `}`)); err != nil {
-		panic(err)
-	}
-	return u.Object["fields"].(map[string]any)
-}
 
 // planSpec returns a valid plan spec with change applied. A nil value removes the field.
 func planSpec(change map[string]any) map[string]any {
@@ -53,38 +32,36 @@ func planSpec(change map[string]any) map[string]any {
 	return fields
 }
 
-type fields = map[string]any
-
-func withNodes(f fields) fields { return fields{"nodes": f} }
+func withNodes(f managertest.Fields) managertest.Fields { return managertest.Fields{"nodes": f} }
 
 // withRetirement returns a retirement that satisfies the schema, with change applied.
-func withRetirement(change fields) fields {
-	r := fields{"beforeVersion": 2, "plannedAt": "2026-11-30T06:15:00Z", "backups": "CHG-1", "digest": digest,
-		"nodes": []fields{{"name": "cp-1", "fingerprint": "cfg1.a", "activeKeyIDHash": "k", "inMemory": true}}}
+func withRetirement(change managertest.Fields) managertest.Fields {
+	r := managertest.Fields{"beforeVersion": 2, "plannedAt": "2026-11-30T06:15:00Z", "backups": "CHG-1", "digest": digest,
+		"nodes": []managertest.Fields{{"name": "cp-1", "fingerprint": "cfg1.a", "activeKeyIDHash": "k", "inMemory": true}}}
 	maps.Copy(r, change)
-	return fields{"retirement": r}
+	return managertest.Fields{"retirement": r}
 }
 
 // withScan returns a retirement that contains one scan with change applied.
-func withScan(change fields) fields {
-	s := fields{"sha256": digest[7:], "revision": 1}
+func withScan(change managertest.Fields) managertest.Fields {
+	s := managertest.Fields{"sha256": digest[7:], "revision": 1}
 	maps.Copy(s, change)
-	return withRetirement(fields{"scans": []fields{s}})
+	return withRetirement(managertest.Fields{"scans": []managertest.Fields{s}})
 }
 
 // withScanNeed is like withScan, but applies change to the scan's only entry in needs.
-func withScanNeed(change fields) fields {
-	n := fields{"providerName": "kms", "keyIDHash": "k", "transitVersion": 1, "resource": "secrets", "live": 0, "retained": 0}
+func withScanNeed(change managertest.Fields) managertest.Fields {
+	n := managertest.Fields{"providerName": "kms", "keyIDHash": "k", "transitVersion": 1, "resource": "secrets", "live": 0, "retained": 0}
 	maps.Copy(n, change)
-	return withScan(fields{"needs": []fields{n}})
+	return withScan(managertest.Fields{"needs": []managertest.Fields{n}})
 }
 
-func withSelector(operator string, values ...string) fields {
-	e := fields{"key": "pool", "operator": operator}
+func withSelector(operator string, values ...string) managertest.Fields {
+	e := managertest.Fields{"key": "pool", "operator": operator}
 	if values != nil {
 		e["values"] = values
 	}
-	return withNodes(fields{"selector": fields{"matchExpressions": []any{e}}})
+	return withNodes(managertest.Fields{"selector": managertest.Fields{"matchExpressions": []any{e}}})
 }
 
 // generateNodeNames returns n distinct node names.
@@ -97,12 +74,12 @@ func generateNodeNames(n int) []string {
 }
 
 // loadReportFields reads a document from api/report/testdata.
-func loadReportFields(file string) fields {
+func loadReportFields(file string) managertest.Fields {
 	doc, err := os.ReadFile(filepath.Join("..", "..", "..", "api", "report", "testdata", file))
 	if err != nil {
 		panic(err)
 	}
-	var f fields
+	var f managertest.Fields
 	if err := json.Unmarshal(doc, &f); err != nil {
 		panic(err)
 	}
@@ -126,14 +103,14 @@ func assertRejected(t *testing.T, err error, field, detail string) {
 
 func TestPlanProviderNameIsImmutable(t *testing.T) {
 	t.Parallel()
-	plan := createObject(t, newObject("KMSRotationPlan", uniqueName(t, "plan"), fields{"spec": planSpec(nil)}))
+	plan := managertest.CreateObject(t, managertest.NewObject("KMSRotationPlan", managertest.UniqueName(t, "plan"), managertest.Fields{"spec": planSpec(nil)}))
 	set := func(value any, path ...string) error {
 		t.Helper()
 		changed := plan.DeepCopy()
 		if err := unstructured.SetNestedField(changed.Object, value, append([]string{"spec"}, path...)...); err != nil {
 			t.Fatal(err)
 		}
-		err := env.client.Update(t.Context(), changed, strict)
+		err := managertest.Env.Client.Update(t.Context(), changed, strict)
 		if err == nil {
 			plan = changed
 		}
@@ -144,7 +121,7 @@ func TestPlanProviderNameIsImmutable(t *testing.T) {
 	for _, err := range []error{
 		set([]any{"cp-1", "cp-2", "cp-3"}, "nodes", "names"),
 		set("4m", "reportMaxAge"),
-		set(normalizeJSON(withRetirement(nil))["retirement"], "retirement"),
+		set(managertest.NormalizeJSON(withRetirement(nil))["retirement"], "retirement"),
 		set("10m", "settleTime"),
 	} {
 		if err != nil {
@@ -159,7 +136,7 @@ func TestPlanProviderNameIsImmutable(t *testing.T) {
 // Every CRD has the baokms category and a short name. Only OpenBaoCluster is namespaced.
 func TestCRDDiscovery(t *testing.T) {
 	t.Parallel()
-	list, err := testenv.Client(t, env.api).Discovery().ServerResourcesForGroupVersion(v1alpha1.GroupVersion.String())
+	list, err := testenv.Client(t, managertest.Env.API).Discovery().ServerResourcesForGroupVersion(v1alpha1.GroupVersion.String())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/baokms/baokms/api/retirement"
 	"github.com/baokms/baokms/api/v1alpha1"
+	"github.com/baokms/baokms/test/framework/managertest"
 )
 
 const (
@@ -25,87 +26,87 @@ const (
 // invalidSpec describes a change to a valid spec and the error that the API server must return.
 type invalidSpec struct {
 	name   string
-	change fields
+	change managertest.Fields
 	field  string
 	detail string // a substring of a built-in validation error, or celRule
 }
 
 // invalidPlanSpecs violates each validation rule of the KMSRotationPlan spec.
 var invalidPlanSpecs = []invalidSpec{
-	{"no provider", fields{"providerName": nil}, "spec.providerName", "Required value"},
-	{"empty provider", fields{"providerName": ""}, "spec.providerName", "at least 1 chars long"},
-	{"long provider", fields{"providerName": strings.Repeat("p", 1025)}, "spec.providerName", "may not be more than 1024"},
-	{"newline in provider", fields{"providerName": "a\nb"}, "spec.providerName", celRule},
-	{"NUL in the provider", fields{"providerName": "a\x00b"}, "spec.providerName", celRule},
-	{"trailing space in provider", fields{"providerName": "a "}, "spec.providerName", celRule},
+	{"no provider", managertest.Fields{"providerName": nil}, "spec.providerName", "Required value"},
+	{"empty provider", managertest.Fields{"providerName": ""}, "spec.providerName", "at least 1 chars long"},
+	{"long provider", managertest.Fields{"providerName": strings.Repeat("p", 1025)}, "spec.providerName", "may not be more than 1024"},
+	{"newline in provider", managertest.Fields{"providerName": "a\nb"}, "spec.providerName", celRule},
+	{"NUL in the provider", managertest.Fields{"providerName": "a\x00b"}, "spec.providerName", celRule},
+	{"trailing space in provider", managertest.Fields{"providerName": "a "}, "spec.providerName", celRule},
 
-	{"both names and selector", withNodes(fields{"names": []string{"a"}, "selector": fields{}}), "spec.nodes", celRule},
-	{"no names", withNodes(fields{"names": []string{}}), "spec.nodes.names", "at least 1 items"},
-	{"duplicate name", withNodes(fields{"names": []string{"cp-1", "cp-2", "cp-1"}}), "spec.nodes.names[2]", `Duplicate value: "cp-1"`},
-	{"1001 names", withNodes(fields{"names": generateNodeNames(1001)}), "spec.nodes.names", "must have at most 1000 items"},
-	{"empty name", withNodes(fields{"names": []string{""}}), "spec.nodes.names[0]", "at least 1 chars long"},
-	{"long name", withNodes(fields{"names": []string{strings.Repeat("n", 254)}}), "spec.nodes.names[0]", "may not be more than 253"},
-	{"uppercase name", withNodes(fields{"names": []string{"CP-1"}}), "spec.nodes.names[0]", "should match"},
-	{"name with consecutive dots", withNodes(fields{"names": []string{"a..b"}}), "spec.nodes.names[0]", "should match"},
+	{"both names and selector", withNodes(managertest.Fields{"names": []string{"a"}, "selector": managertest.Fields{}}), "spec.nodes", celRule},
+	{"no names", withNodes(managertest.Fields{"names": []string{}}), "spec.nodes.names", "at least 1 items"},
+	{"duplicate name", withNodes(managertest.Fields{"names": []string{"cp-1", "cp-2", "cp-1"}}), "spec.nodes.names[2]", `Duplicate value: "cp-1"`},
+	{"1001 names", withNodes(managertest.Fields{"names": generateNodeNames(1001)}), "spec.nodes.names", "must have at most 1000 items"},
+	{"empty name", withNodes(managertest.Fields{"names": []string{""}}), "spec.nodes.names[0]", "at least 1 chars long"},
+	{"long name", withNodes(managertest.Fields{"names": []string{strings.Repeat("n", 254)}}), "spec.nodes.names[0]", "may not be more than 253"},
+	{"uppercase name", withNodes(managertest.Fields{"names": []string{"CP-1"}}), "spec.nodes.names[0]", "should match"},
+	{"name with consecutive dots", withNodes(managertest.Fields{"names": []string{"a..b"}}), "spec.nodes.names[0]", "should match"},
 	{"unknown operator", withSelector("Is", "a"), "spec.nodes.selector", celRule},
 	{"In without values", withSelector("In"), "spec.nodes.selector", celRule},
 	{"NotIn without values", withSelector("NotIn"), "spec.nodes.selector", celRule},
 	{"Exists with values", withSelector("Exists", "a"), "spec.nodes.selector", celRule},
 	{"DoesNotExist with values", withSelector("DoesNotExist", "a"), "spec.nodes.selector", celRule},
 
-	{"age below a second", fields{"reportMaxAge": "999ms"}, "spec.reportMaxAge", celRule},
-	{"age above a day", fields{"reportMaxAge": "24h1s"}, "spec.reportMaxAge", celRule},
-	{"age without a unit", fields{"reportMaxAge": "180"}, "spec.reportMaxAge", celRule},
-	{"age with an unknown unit", fields{"reportMaxAge": "1d"}, "spec.reportMaxAge", celRule},
-	{"age overflows", fields{"reportMaxAge": "9999999999h"}, "spec.reportMaxAge", celRule},
-	{"age too long", fields{"reportMaxAge": strings.Repeat("1", 40) + "s"}, "spec.reportMaxAge", "may not be more than 40"},
-	{"negative settle time", fields{"settleTime": "-5m"}, "spec.settleTime", celRule},
-	{"settle time above a week", fields{"settleTime": "168h0m0.001s"}, "spec.settleTime", celRule},
-	{"malformed settle time", fields{"settleTime": "5 minutes"}, "spec.settleTime", celRule},
-	{"settle time as a number", fields{"settleTime": 300}, "spec.settleTime", "must be of type string"},
+	{"age below a second", managertest.Fields{"reportMaxAge": "999ms"}, "spec.reportMaxAge", celRule},
+	{"age above a day", managertest.Fields{"reportMaxAge": "24h1s"}, "spec.reportMaxAge", celRule},
+	{"age without a unit", managertest.Fields{"reportMaxAge": "180"}, "spec.reportMaxAge", celRule},
+	{"age with an unknown unit", managertest.Fields{"reportMaxAge": "1d"}, "spec.reportMaxAge", celRule},
+	{"age overflows", managertest.Fields{"reportMaxAge": "9999999999h"}, "spec.reportMaxAge", celRule},
+	{"age too long", managertest.Fields{"reportMaxAge": strings.Repeat("1", 40) + "s"}, "spec.reportMaxAge", "may not be more than 40"},
+	{"negative settle time", managertest.Fields{"settleTime": "-5m"}, "spec.settleTime", celRule},
+	{"settle time above a week", managertest.Fields{"settleTime": "168h0m0.001s"}, "spec.settleTime", celRule},
+	{"malformed settle time", managertest.Fields{"settleTime": "5 minutes"}, "spec.settleTime", celRule},
+	{"settle time as a number", managertest.Fields{"settleTime": 300}, "spec.settleTime", "must be of type string"},
 
-	{"rewrite without resources", fields{"rewrite": fields{"resources": []string{}}},
+	{"rewrite without resources", managertest.Fields{"rewrite": managertest.Fields{"resources": []string{}}},
 		"spec.rewrite.resources", "at least 1 items"},
-	{"flag as a rewrite resource", fields{"rewrite": fields{"resources": []string{"--ignore-plans"}}},
+	{"flag as a rewrite resource", managertest.Fields{"rewrite": managertest.Fields{"resources": []string{"--ignore-plans"}}},
 		"spec.rewrite.resources[0]", celRule},
-	{"duplicate rewrite resource", fields{"rewrite": fields{"resources": []string{"secrets", "secrets"}}},
+	{"duplicate rewrite resource", managertest.Fields{"rewrite": managertest.Fields{"resources": []string{"secrets", "secrets"}}},
 		"spec.rewrite.resources[1]", "Duplicate value"},
 	{"rewrite resource with an API version",
-		fields{"rewrite": fields{"resources": []string{"apps/v1/deployments"}}}, "spec.rewrite.resources[0]",
+		managertest.Fields{"rewrite": managertest.Fields{"resources": []string{"apps/v1/deployments"}}}, "spec.rewrite.resources[0]",
 		celRule},
 
-	{"empty retirement", fields{"retirement": fields{}}, "spec.retirement.beforeVersion", "Required value"},
-	{"before version 1", withRetirement(fields{"beforeVersion": 1}), "spec.retirement.beforeVersion", "greater than or equal to 2"},
-	{"before version too large", withRetirement(fields{"beforeVersion": 1 << 31}), "spec.retirement.beforeVersion",
+	{"empty retirement", managertest.Fields{"retirement": managertest.Fields{}}, "spec.retirement.beforeVersion", "Required value"},
+	{"before version 1", withRetirement(managertest.Fields{"beforeVersion": 1}), "spec.retirement.beforeVersion", "greater than or equal to 2"},
+	{"before version too large", withRetirement(managertest.Fields{"beforeVersion": 1 << 31}), "spec.retirement.beforeVersion",
 		"2147483647"},
-	{"handwritten retirement", fields{"retirement": fields{"beforeVersion": 2}}, "spec.retirement.digest", "Required value"},
-	{"malformed plannedAt", withRetirement(fields{"plannedAt": "yesterday"}), "spec.retirement.plannedAt", "should match"},
-	{"empty backups", withRetirement(fields{"backups": ""}), "spec.retirement.backups", "at least 1 chars long"},
-	{"long backups", withRetirement(fields{"backups": strings.Repeat("b", 1025)}), "spec.retirement.backups", "may not be more than 1024"},
-	{"retirement without nodes", withRetirement(fields{"nodes": []fields{}}), "spec.retirement.nodes", "at least 1 items"},
-	{"truncated digest", withRetirement(fields{"digest": digest[:70]}), "spec.retirement.digest", "should match"},
-	{"scan hash with a prefix", withScan(fields{"sha256": digest}), "spec.retirement.scans[0].sha256", "may not be more than 64"},
-	{"truncated scan hash", withScan(fields{"sha256": digest[8:]}), "spec.retirement.scans[0].sha256", "should match"},
-	{"scan revision 0", withScan(fields{"revision": 0}), "spec.retirement.scans[0].revision", "greater than or equal to 1"},
-	{"negative afterRevision", withScan(fields{"afterRevision": -1}),
+	{"handwritten retirement", managertest.Fields{"retirement": managertest.Fields{"beforeVersion": 2}}, "spec.retirement.digest", "Required value"},
+	{"malformed plannedAt", withRetirement(managertest.Fields{"plannedAt": "yesterday"}), "spec.retirement.plannedAt", "should match"},
+	{"empty backups", withRetirement(managertest.Fields{"backups": ""}), "spec.retirement.backups", "at least 1 chars long"},
+	{"long backups", withRetirement(managertest.Fields{"backups": strings.Repeat("b", 1025)}), "spec.retirement.backups", "may not be more than 1024"},
+	{"retirement without nodes", withRetirement(managertest.Fields{"nodes": []managertest.Fields{}}), "spec.retirement.nodes", "at least 1 items"},
+	{"truncated digest", withRetirement(managertest.Fields{"digest": digest[:70]}), "spec.retirement.digest", "should match"},
+	{"scan hash with a prefix", withScan(managertest.Fields{"sha256": digest}), "spec.retirement.scans[0].sha256", "may not be more than 64"},
+	{"truncated scan hash", withScan(managertest.Fields{"sha256": digest[8:]}), "spec.retirement.scans[0].sha256", "should match"},
+	{"scan revision 0", withScan(managertest.Fields{"revision": 0}), "spec.retirement.scans[0].revision", "greater than or equal to 1"},
+	{"negative afterRevision", withScan(managertest.Fields{"afterRevision": -1}),
 		"spec.retirement.scans[0].afterRevision", "greater than or equal to 1"},
-	{"negative unknown count", withScan(fields{"unknown": -1}), "spec.retirement.scans[0].unknown", "greater than or equal to 0"},
-	{"scan requires version 0", withScanNeed(fields{"transitVersion": 0}),
+	{"negative unknown count", withScan(managertest.Fields{"unknown": -1}), "spec.retirement.scans[0].unknown", "greater than or equal to 0"},
+	{"scan requires version 0", withScanNeed(managertest.Fields{"transitVersion": 0}),
 		"spec.retirement.scans[0].needs[0].transitVersion", "greater than or equal to 1"},
-	{"negative live count", withScanNeed(fields{"live": -1}), "spec.retirement.scans[0].needs[0].live",
+	{"negative live count", withScanNeed(managertest.Fields{"live": -1}), "spec.retirement.scans[0].needs[0].live",
 		"greater than or equal to 0"},
-	{"shell syntax in resource", withScanNeed(fields{"resource": "secrets; reboot"}),
+	{"shell syntax in resource", withScanNeed(managertest.Fields{"resource": "secrets; reboot"}),
 		"spec.retirement.scans[0].needs[0].resource", "should match"},
 
-	{"misspelled field", fields{"settletime": "5m"}, "spec.settletime", "unknown field"},
+	{"misspelled field", managertest.Fields{"settletime": "5m"}, "spec.settletime", "unknown field"},
 }
 
 func TestPlanRejectsInvalidSpec(t *testing.T) {
 	t.Parallel()
 	for _, c := range invalidPlanSpecs {
 		t.Run(c.name, func(t *testing.T) {
-			plan := newObject("KMSRotationPlan", uniqueName(t, "plan"), fields{"spec": planSpec(c.change)})
-			assertRejected(t, env.client.Create(t.Context(), plan, client.DryRunAll, strict),
+			plan := managertest.NewObject("KMSRotationPlan", managertest.UniqueName(t, "plan"), managertest.Fields{"spec": planSpec(c.change)})
+			assertRejected(t, managertest.Env.Client.Create(t.Context(), plan, client.DryRunAll, strict),
 				c.field, expectedDetail(t, planCRD, c.field, c.detail))
 		})
 	}
@@ -115,48 +116,48 @@ func TestPlanAcceptsBoundaryValues(t *testing.T) {
 	t.Parallel()
 	cases := []struct {
 		name   string
-		change fields
+		change managertest.Fields
 	}{
 		{"minimal spec", nil},
-		{"short provider", fields{"providerName": "p"}},
-		{"long provider", fields{"providerName": strings.Repeat("ü", 1024)}},
-		{"provider with spaces and punctuation", fields{"providerName": "OpenBao, workload A (ü)"}},
-		{"one name", withNodes(fields{"names": []string{"n"}})},
-		{"1000 names", withNodes(fields{"names": generateNodeNames(1000)})},
-		{"longest name", withNodes(fields{"names": []string{strings.Repeat("n", 253)}})},
-		{"name with dots", withNodes(fields{"names": []string{"ip-10-0-0-1.eu-west-1.compute.internal"}})},
-		{"every node", withNodes(fields{"selector": fields{}})},
+		{"short provider", managertest.Fields{"providerName": "p"}},
+		{"long provider", managertest.Fields{"providerName": strings.Repeat("ü", 1024)}},
+		{"provider with spaces and punctuation", managertest.Fields{"providerName": "OpenBao, workload A (ü)"}},
+		{"one name", withNodes(managertest.Fields{"names": []string{"n"}})},
+		{"1000 names", withNodes(managertest.Fields{"names": generateNodeNames(1000)})},
+		{"longest name", withNodes(managertest.Fields{"names": []string{strings.Repeat("n", 253)}})},
+		{"name with dots", withNodes(managertest.Fields{"names": []string{"ip-10-0-0-1.eu-west-1.compute.internal"}})},
+		{"every node", withNodes(managertest.Fields{"selector": managertest.Fields{}})},
 		{"label with an empty value",
-			withNodes(fields{"selector": fields{"matchLabels": fields{"node-role.kubernetes.io/control-plane": ""}}})},
+			withNodes(managertest.Fields{"selector": managertest.Fields{"matchLabels": managertest.Fields{"node-role.kubernetes.io/control-plane": ""}}})},
 		{"In", withSelector("In", "a", "b")},
 		{"NotIn", withSelector("NotIn", "a")},
 		{"Exists", withSelector("Exists")},
 		{"DoesNotExist", withSelector("DoesNotExist")},
 		{"Exists with no values", withSelector("Exists", []string{}...)},
-		{"default nodes", fields{"nodes": nil}},
-		{"default nodes with an exception", withNodes(fields{"except": []string{"cp-3"}})},
-		{"shortest age", fields{"reportMaxAge": "1s"}},
-		{"shortest age in milliseconds", fields{"reportMaxAge": "1000ms"}},
-		{"longest age", fields{"reportMaxAge": "24h"}},
-		{"longest age in four parts", fields{"reportMaxAge": "23h59m59s1000ms"}},
-		{"zero settle time", fields{"settleTime": "0s"}},
-		{"fractional settle time", fields{"settleTime": "0.5h"}},
-		{"longest settle time", fields{"settleTime": "168h0m0s"}},
-		{"rewrite", fields{"rewrite": fields{
+		{"default nodes", managertest.Fields{"nodes": nil}},
+		{"default nodes with an exception", withNodes(managertest.Fields{"except": []string{"cp-3"}})},
+		{"shortest age", managertest.Fields{"reportMaxAge": "1s"}},
+		{"shortest age in milliseconds", managertest.Fields{"reportMaxAge": "1000ms"}},
+		{"longest age", managertest.Fields{"reportMaxAge": "24h"}},
+		{"longest age in four parts", managertest.Fields{"reportMaxAge": "23h59m59s1000ms"}},
+		{"zero settle time", managertest.Fields{"settleTime": "0s"}},
+		{"fractional settle time", managertest.Fields{"settleTime": "0.5h"}},
+		{"longest settle time", managertest.Fields{"settleTime": "168h0m0s"}},
+		{"rewrite", managertest.Fields{"rewrite": managertest.Fields{
 			"resources": []string{"secrets", "services/specs", "example.org/things", "deployments.apps"}}}},
-		{"before version 2", withRetirement(fields{"beforeVersion": 2})},
-		{"largest beforeVersion", withRetirement(fields{"beforeVersion": 1<<31 - 1})},
-		{"longest backups", withRetirement(fields{"backups": strings.Repeat("済", 1024)})},
-		{"scan", withScan(fields{"plans": []string{"p"}, "afterRevision": 1, "unknown": 0, "needs": []fields{}})},
+		{"before version 2", withRetirement(managertest.Fields{"beforeVersion": 2})},
+		{"largest beforeVersion", withRetirement(managertest.Fields{"beforeVersion": 1<<31 - 1})},
+		{"longest backups", withRetirement(managertest.Fields{"backups": strings.Repeat("済", 1024)})},
+		{"scan", withScan(managertest.Fields{"plans": []string{"p"}, "afterRevision": 1, "unknown": 0, "needs": []managertest.Fields{}})},
 		{"scan with 2048 entries",
-			withScan(fields{"needs": slices.Repeat([]retirement.ScanNeed{{ProviderName: "kms", KeyIDHash: digest[7:50],
+			withScan(managertest.Fields{"needs": slices.Repeat([]retirement.ScanNeed{{ProviderName: "kms", KeyIDHash: digest[7:50],
 				TransitVersion: 3, Resource: "example.org/things"}}, 2048)})},
-		{"scan with a custom resource", withScanNeed(fields{"resource": "example.org/things"})},
+		{"scan with a custom resource", withScanNeed(managertest.Fields{"resource": "example.org/things"})},
 	}
 	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {
-			plan := newObject("KMSRotationPlan", uniqueName(t, "plan"), fields{"spec": planSpec(c.change)})
-			if err := env.client.Create(t.Context(), plan, client.DryRunAll, strict); err != nil {
+			plan := managertest.NewObject("KMSRotationPlan", managertest.UniqueName(t, "plan"), managertest.Fields{"spec": planSpec(c.change)})
+			if err := managertest.Env.Client.Create(t.Context(), plan, client.DryRunAll, strict); err != nil {
 				t.Fatal(err)
 			}
 			// The manager must be able to decode every object that the API server accepts.
@@ -176,35 +177,37 @@ func TestPlanAcceptsBoundaryValues(t *testing.T) {
 var invalidReports = []struct {
 	name     string
 	provider string
-	status   fields
+	status   managertest.Fields
 	field    string
 	detail   string
 }{
 	{"empty provider", "", nil, "spec.providerName", "at least 1 chars long"},
 	{"newline in provider", "a\nb", nil, "spec.providerName", celRule},
 	{"leading space in provider", " a", nil, "spec.providerName", celRule},
-	{"neither plan nor problem", "a", withRetirementPlans(fields{"beforeVersion": 2}), "status.retirementPlans[0]", celRule},
+	{"neither plan nor problem", "a", withRetirementPlans(managertest.Fields{"beforeVersion": 2}), "status.retirementPlans[0]", celRule},
 	{"both plan and problem", "a",
-		withRetirementPlans(fields{"beforeVersion": 2, "plan": loadReportFields("plan.json"), "problem": loadReportFields("problem.json")}),
+		withRetirementPlans(managertest.Fields{"beforeVersion": 2, "plan": loadReportFields("plan.json"), "problem": loadReportFields("problem.json")}),
 		"status.retirementPlans[0]", celRule},
-	{"before version 1", "a", withRetirementPlans(fields{"beforeVersion": 1, "problem": loadReportFields("problem.json")}),
+	{"before version 1", "a", withRetirementPlans(managertest.Fields{"beforeVersion": 1, "problem": loadReportFields("problem.json")}),
 		"status.retirementPlans[0].beforeVersion", "greater than or equal to 2"},
 	{"duplicate beforeVersion", "a",
-		withRetirementPlans(fields{"beforeVersion": 2, "problem": loadReportFields("problem.json")},
-			fields{"beforeVersion": 2, "problem": loadReportFields("problem.json")}),
+		withRetirementPlans(managertest.Fields{"beforeVersion": 2, "problem": loadReportFields("problem.json")},
+			managertest.Fields{"beforeVersion": 2, "problem": loadReportFields("problem.json")}),
 		"status.retirementPlans", celRule},
 	{"257 retirement plans", "a", withRetirementPlans(generateRetirementPlans(257)...),
 		"status.retirementPlans", "must have at most 256 items"},
-	{"unknown report field", "a", fields{"report": fields{"more": 1}}, "status.report.more", "unknown field"},
-	{"malformed time", "a", fields{"observedAt": "yesterday"}, "status.observedAt", "date-time"},
+	{"unknown report field", "a", managertest.Fields{"report": managertest.Fields{"more": 1}}, "status.report.more", "unknown field"},
+	{"malformed time", "a", managertest.Fields{"observedAt": "yesterday"}, "status.observedAt", "date-time"},
 }
 
-func withRetirementPlans(all ...fields) fields { return fields{"retirementPlans": all} }
+func withRetirementPlans(all ...managertest.Fields) managertest.Fields {
+	return managertest.Fields{"retirementPlans": all}
+}
 
-func generateRetirementPlans(n int) []fields {
-	var all []fields
+func generateRetirementPlans(n int) []managertest.Fields {
+	var all []managertest.Fields
 	for i := range n {
-		all = append(all, fields{"beforeVersion": i + 2, "problem": loadReportFields("problem.json")})
+		all = append(all, managertest.Fields{"beforeVersion": i + 2, "problem": loadReportFields("problem.json")})
 	}
 	return all
 }
@@ -213,16 +216,16 @@ func TestNodeReportValidation(t *testing.T) {
 	t.Parallel()
 	for _, c := range invalidReports {
 		t.Run(c.name, func(t *testing.T) {
-			node := uniqueName(t, "node")
-			o := newObject("KMSNodeReport", "a."+node, fields{"spec": fields{"providerName": c.provider, "nodeName": node}})
+			node := managertest.UniqueName(t, "node")
+			o := managertest.NewObject("KMSNodeReport", "a."+node, managertest.Fields{"spec": managertest.Fields{"providerName": c.provider, "nodeName": node}})
 			if c.status == nil {
-				assertRejected(t, env.client.Create(t.Context(), o, client.DryRunAll, strict),
+				assertRejected(t, managertest.Env.Client.Create(t.Context(), o, client.DryRunAll, strict),
 					c.field, expectedDetail(t, reportCRD, c.field, c.detail))
 				return
 			}
-			createObject(t, o)
-			o.Object["status"] = normalizeJSON(c.status)
-			assertRejected(t, env.client.Status().Update(t.Context(), o, strict), c.field, expectedDetail(t, reportCRD, c.field, c.detail))
+			managertest.CreateObject(t, o)
+			o.Object["status"] = managertest.NormalizeJSON(c.status)
+			assertRejected(t, managertest.Env.Client.Status().Update(t.Context(), o, strict), c.field, expectedDetail(t, reportCRD, c.field, c.detail))
 		})
 	}
 }
@@ -231,28 +234,28 @@ func TestNodeReportValidation(t *testing.T) {
 func TestNodeReportName(t *testing.T) {
 	t.Parallel()
 	nameRule := ruleMessage(t, reportCRD, "", false)
-	node := uniqueName(t, "cp-1")
+	node := managertest.UniqueName(t, "cp-1")
 	for _, c := range []struct {
 		description, provider, name string
 		valid                       bool
 	}{
 		{"provider and node", "a", "a." + node, true},
-		{"hashed provider", "Keys of a", emptyReport(node, "Keys of a").Name, true},
-		{"hashed long provider", strings.Repeat("a", 64), emptyReport(node, strings.Repeat("a", 64)).Name, true},
+		{"hashed provider", "Keys of a", managertest.EmptyReport(node, "Keys of a").Name, true},
+		{"hashed long provider", strings.Repeat("a", 64), managertest.EmptyReport(node, strings.Repeat("a", 64)).Name, true},
 		{"wrong provider", "a", "b." + node, false},
 		{"wrong node", "a", "a.x" + node, false},
-		{"unnecessary hash", "a", emptyReport(node, "A").Name, false},
-		{"hashed provider with wrong node", "A", emptyReport("x"+node, "A").Name, false},
+		{"unnecessary hash", "a", managertest.EmptyReport(node, "A").Name, false},
+		{"hashed provider with wrong node", "A", managertest.EmptyReport("x"+node, "A").Name, false},
 		{"too short for a hash", "A", "xa", false},
 	} {
-		o := newObject("KMSNodeReport", c.name, fields{"spec": fields{"providerName": c.provider, "nodeName": node}})
-		err := env.client.Create(t.Context(), o, client.DryRunAll, strict)
+		o := managertest.NewObject("KMSNodeReport", c.name, managertest.Fields{"spec": managertest.Fields{"providerName": c.provider, "nodeName": node}})
+		err := managertest.Env.Client.Create(t.Context(), o, client.DryRunAll, strict)
 		if c.valid && err != nil || !c.valid && (err == nil || !strings.Contains(err.Error(), nameRule)) {
 			t.Errorf("%s: got error %v, want valid = %t", c.description, err, c.valid)
 		}
 	}
-	assertRejected(t, env.client.Create(t.Context(),
-		newObject("KMSNodeReport", node, fields{"spec": fields{"providerName": "a"}}), client.DryRunAll, strict),
+	assertRejected(t, managertest.Env.Client.Create(t.Context(),
+		managertest.NewObject("KMSNodeReport", node, managertest.Fields{"spec": managertest.Fields{"providerName": "a"}}), client.DryRunAll, strict),
 		"spec.nodeName", "Required value")
 }
 
@@ -277,7 +280,7 @@ func TestEveryCELRuleHasTestCase(t *testing.T) {
 	for _, c := range invalidStorageUpdates {
 		covered = append(covered, ruleMessage(t, clusterCRD, c.field, true))
 	}
-	for crd, schema := range env.schemas {
+	for crd, schema := range managertest.Env.Schemas {
 		for _, message := range allRuleMessages(schema) {
 			if !slices.Contains(covered, message) {
 				t.Errorf("%s: no test case violates the rule with message %q", crd, message)
@@ -301,7 +304,7 @@ func expectedDetail(t *testing.T, crd, field, detail string) string {
 // that refers to oldSelf.
 func ruleMessage(t *testing.T, crd, field string, transition bool) string {
 	t.Helper()
-	schema := *env.schemas[crd]
+	schema := *managertest.Env.Schemas[crd]
 	for _, segment := range strings.FieldsFunc(field, func(r rune) bool { return r == '.' }) {
 		property, _, indexed := strings.Cut(segment, "[")
 		schema = schema.Properties[property]

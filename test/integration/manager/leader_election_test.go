@@ -14,14 +14,15 @@ import (
 	"github.com/baokms/baokms/api/v1alpha1"
 	"github.com/baokms/baokms/internal/controller/kmsrotationplan"
 	"github.com/baokms/baokms/test/framework"
+	"github.com/baokms/baokms/test/framework/managertest"
 	"github.com/baokms/baokms/test/framework/testenv"
 )
 
 // getLeaseHolder returns the holder of the manager's Lease, or "" if it is not held.
 func getLeaseHolder(t *testing.T) string {
 	t.Helper()
-	lease := &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: managerNamespace, Name: kmsrotationplan.LeaseName}}
-	if err := client.IgnoreNotFound(env.client.Get(t.Context(), client.ObjectKeyFromObject(lease), lease)); err != nil {
+	lease := &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Namespace: managertest.ManagerNamespace, Name: kmsrotationplan.LeaseName}}
+	if err := client.IgnoreNotFound(managertest.Env.Client.Get(t.Context(), client.ObjectKeyFromObject(lease), lease)); err != nil {
 		t.Fatal(err)
 	}
 	if lease.Spec.HolderIdentity == nil {
@@ -33,15 +34,15 @@ func getLeaseHolder(t *testing.T) string {
 // The manager binary runs with the permissions of config/rbac. Another replica takes over after a
 // graceful shutdown and after SIGKILL, without restarting a plan's settle period.
 func TestManagerLeaderFailover(t *testing.T) {
-	applyManagerRBAC(t)
+	managertest.ApplyManagerRBAC(t)
 	kubeconfig := filepath.Join(t.TempDir(), "kubeconfig")
-	user := framework.User{Token: createToken(t, managerNamespace, "bao-kms-manager", nil), Namespace: managerNamespace}
-	if err := env.api.WriteKubeconfig(kubeconfig, user); err != nil {
+	user := framework.User{Token: managertest.CreateToken(t, managertest.ManagerNamespace, "bao-kms-manager", nil), Namespace: managertest.ManagerNamespace}
+	if err := managertest.Env.API.WriteKubeconfig(kubeconfig, user); err != nil {
 		t.Fatal(err)
 	}
-	f := newFleet(t)
-	settling := f.createSettlingPlan()
-	f.writeReport(f.nodeName(1), f.healthyStatus(3, 7))
+	f := managertest.NewFleet(t)
+	settling := f.CreateSettlingPlan()
+	f.WriteReport(f.NodeName(1), f.HealthyStatus(3, 7))
 
 	// A replica becomes ready even if it is not the leader.
 	startReplica := func() *framework.Manager {
@@ -49,7 +50,7 @@ func TestManagerLeaderFailover(t *testing.T) {
 			"--leader-elect-lease-duration=5s", "--leader-elect-renew-deadline=4s", "--leader-elect-retry-period=200ms"}})
 	}
 	first := startReplica()
-	before := f.waitForPhase(settling, v1alpha1.Settling)
+	before := f.WaitForPhase(settling, v1alpha1.Settling)
 	leader := getLeaseHolder(t)
 	if leader == "" {
 		t.Error("Lease has no holder")
@@ -68,13 +69,13 @@ func TestManagerLeaderFailover(t *testing.T) {
 	if code, _ := first.ExitCode(); code != 0 || !strings.Contains(first.Logs(), "manager.shutdown") {
 		t.Errorf("got exit code %d after SIGTERM, want 0 and a manager.shutdown log entry", code)
 	}
-	eventually(t, func(g gomega.Gomega) {
+	managertest.Eventually(t, func(g gomega.Gomega) {
 		g.Expect(getLeaseHolder(t)).NotTo(gomega.Or(gomega.BeEmpty(), gomega.Equal(leader)))
 	})
 	second.Kill()
 	// The settle period continues while the killed replica's Lease expires.
 	startReplica()
-	f.finishSettling(settling, before)
+	f.FinishSettling(settling, before)
 	if got := getLeaseHolder(t); got == leader || got == "" {
 		t.Errorf("Lease holder = %q after SIGKILL, want a new leader", got)
 	}

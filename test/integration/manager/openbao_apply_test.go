@@ -19,6 +19,7 @@ import (
 	"github.com/baokms/baokms/api/v1alpha1"
 	"github.com/baokms/baokms/internal/controller/openbaocluster/apply"
 	"github.com/baokms/baokms/internal/controller/openbaocluster/render"
+	"github.com/baokms/baokms/test/framework/managertest"
 )
 
 // callRecorder records the API calls of an apply.Writer.
@@ -36,13 +37,13 @@ func (rec *callRecorder) recordCall(verb string) {
 }
 
 func (rec *callRecorder) newWriter(uid types.UID) *apply.Writer {
-	live := interceptor.NewClient(env.client, interceptor.Funcs{
+	live := interceptor.NewClient(managertest.Env.Client, interceptor.Funcs{
 		Get: func(ctx context.Context, c client.WithWatch, key client.ObjectKey, o client.Object, opts ...client.GetOption) error {
 			rec.recordCall("get")
 			return c.Get(ctx, key, o, opts...)
 		},
 	})
-	writing := interceptor.NewClient(env.client, interceptor.Funcs{
+	writing := interceptor.NewClient(managertest.Env.Client, interceptor.Funcs{
 		Create: func(ctx context.Context, c client.WithWatch, o client.Object, opts ...client.CreateOption) error {
 			rec.recordCall("create")
 			return c.Create(ctx, o, opts...)
@@ -64,7 +65,7 @@ func (rec *callRecorder) newWriter(uid types.UID) *apply.Writer {
 // newConfigMap returns a ConfigMap that maps each entry to itself.
 func newConfigMap(t *testing.T, entries ...string) *corev1.ConfigMap {
 	m := &corev1.ConfigMap{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "ConfigMap"},
-		ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: uniqueName(t, "notes"),
+		ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: managertest.UniqueName(t, "notes"),
 			Labels: map[string]string{"cluster": "bao"}}, Data: map[string]string{}}
 	for _, e := range entries {
 		m.Data[e] = e
@@ -76,10 +77,10 @@ func newConfigMap(t *testing.T, entries ...string) *corev1.ConfigMap {
 func TestApplyWriter(t *testing.T) {
 	createUnowned := func(t *testing.T) {
 		unowned := &corev1.ConfigMap{
-			ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: uniqueName(t, "notes")},
+			ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: managertest.UniqueName(t, "notes")},
 			Data:       map[string]string{"external": "x"},
 		}
-		if err := env.client.Create(t.Context(), unowned); err != nil {
+		if err := managertest.Env.Client.Create(t.Context(), unowned); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -89,7 +90,7 @@ func TestApplyWriter(t *testing.T) {
 		if !errors.As(err, &conflict) {
 			t.Errorf("got error %v, want an ownership conflict", err)
 		}
-		if current := getObject(t, newConfigMap(t)); len(current.Data) != 1 ||
+		if current := managertest.GetObject(t, newConfigMap(t)); len(current.Data) != 1 ||
 			current.Data["external"] == "" || len(current.OwnerReferences) > 0 {
 			t.Errorf("writer modified an object that it does not own: %+v", current)
 		}
@@ -101,9 +102,9 @@ func TestApplyWriter(t *testing.T) {
 		if err := writer.Apply(t.Context(), newConfigMap(t, "a")); err != nil {
 			t.Fatal(err)
 		}
-		deleteOnCleanup(t, newConfigMap(t))
+		managertest.DeleteOnCleanup(t, newConfigMap(t))
 		rec.before = map[string]func(){"apply": func() {
-			if err := env.client.Delete(t.Context(), newConfigMap(t)); err != nil {
+			if err := managertest.Env.Client.Delete(t.Context(), newConfigMap(t)); err != nil {
 				t.Fatal(err)
 			}
 			createUnowned(t)
@@ -113,7 +114,7 @@ func TestApplyWriter(t *testing.T) {
 	// Behavior 10.
 	t.Run("object created concurrently", func(t *testing.T) {
 		rec := &callRecorder{before: map[string]func(){"create": func() { createUnowned(t) }}}
-		deleteOnCleanup(t, newConfigMap(t))
+		managertest.DeleteOnCleanup(t, newConfigMap(t))
 		assertNotModified(t, rec.newWriter("10").Apply(t.Context(), newConfigMap(t, "a")))
 	})
 	// This subtest and the next two cover behavior 11.
@@ -123,11 +124,11 @@ func TestApplyWriter(t *testing.T) {
 		if err := writer.Apply(t.Context(), newConfigMap(t, "a", "b")); err != nil {
 			t.Fatal(err)
 		}
-		deleteOnCleanup(t, newConfigMap(t))
+		managertest.DeleteOnCleanup(t, newConfigMap(t))
 		if got := strings.Join(rec.calls, " "); got != "get create patch" {
 			t.Errorf("first Apply sent %s, want get create patch", got)
 		}
-		created := getObject(t, newConfigMap(t))
+		created := managertest.GetObject(t, newConfigMap(t))
 		if len(created.ManagedFields) != 1 || created.ManagedFields[0].Operation != metav1.ManagedFieldsOperationApply {
 			t.Errorf("managedFields = %+v, want one Apply entry", created.ManagedFields)
 		}
@@ -138,7 +139,7 @@ func TestApplyWriter(t *testing.T) {
 		if err := writer.Apply(t.Context(), newConfigMap(t, "a")); err != nil {
 			t.Fatal(err)
 		}
-		if current := getObject(t, newConfigMap(t)); len(current.Data) != 1 {
+		if current := managertest.GetObject(t, newConfigMap(t)); len(current.Data) != 1 {
 			t.Errorf("removed entry is still present: %v", current.Data)
 		}
 	})
@@ -155,7 +156,7 @@ func TestApplyWriter(t *testing.T) {
 			if err := writer.Apply(t.Context(), o); err != nil {
 				t.Fatal(err)
 			}
-			deleteOnCleanup(t, o)
+			managertest.DeleteOnCleanup(t, o)
 			rec.calls = nil
 			again := render.Objects(c, render.DesiredState{Voters: 1, InitConfig: render.EmptyInitConfig, ReloaderImage: "x"})[i]
 			if err := writer.Apply(t.Context(), again); err != nil || len(rec.calls) > 0 {
@@ -176,7 +177,7 @@ func TestApplyWriter(t *testing.T) {
 			if err := writer.Apply(t.Context(), rounded); err != nil {
 				t.Fatal(err)
 			}
-			deleteOnCleanup(t, rounded)
+			managertest.DeleteOnCleanup(t, rounded)
 		}
 		if writer.Changed {
 			t.Error("Changed = true after repeating the same Apply")
@@ -189,12 +190,12 @@ func TestApplyWriter(t *testing.T) {
 		if err := writer.Apply(t.Context(), newConfigMap(t, "a")); err != nil {
 			t.Fatal(err)
 		}
-		deleteOnCleanup(t, newConfigMap(t))
+		managertest.DeleteOnCleanup(t, newConfigMap(t))
 		rec.calls = nil
 		rec.before = map[string]func(){"apply": func() {
-			current := getObject(t, newConfigMap(t))
+			current := managertest.GetObject(t, newConfigMap(t))
 			current.Data["more"] = "x"
-			if err := env.client.Update(t.Context(), current); err != nil {
+			if err := managertest.Env.Client.Update(t.Context(), current); err != nil {
 				t.Fatal(err)
 			}
 		}}
@@ -207,14 +208,14 @@ func TestApplyWriter(t *testing.T) {
 	})
 	// Behavior 13.
 	t.Run("delete has a UID precondition", func(t *testing.T) {
-		stale := createObject(t, newConfigMap(t, "a")).DeepCopy()
-		if err := env.client.Delete(t.Context(), stale); err != nil {
+		stale := managertest.CreateObject(t, newConfigMap(t, "a")).DeepCopy()
+		if err := managertest.Env.Client.Delete(t.Context(), stale); err != nil {
 			t.Fatal(err)
 		}
 		createUnowned(t)
 		if err := (&callRecorder{}).newWriter("13").Delete(t.Context(), stale); !apierrors.IsConflict(err) {
 			t.Errorf("got error %v, want a conflict", err)
 		}
-		getObject(t, newConfigMap(t))
+		managertest.GetObject(t, newConfigMap(t))
 	})
 }

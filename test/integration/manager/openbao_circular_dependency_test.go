@@ -23,6 +23,7 @@ import (
 	"github.com/baokms/baokms/internal/identity"
 	"github.com/baokms/baokms/internal/process"
 	"github.com/baokms/baokms/internal/testutil/poll"
+	"github.com/baokms/baokms/test/framework/managertest"
 )
 
 // The controller reports an OpenBao that stores the KMS keys of its host cluster. It continues to
@@ -30,14 +31,14 @@ import (
 func TestOpenBaoCircularDependency(t *testing.T) {
 	t.Parallel()
 	const id = "9ac8b7e4-6b8c-2a6f-0d0f-5a3f5f3f6f6e"
-	namespace := createObject(t, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: uniqueName(t, "keys")}}).Name
-	createObject(t, newCluster(namespace, "bao", fields{"paused": true}))
+	namespace := managertest.CreateObject(t, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: managertest.UniqueName(t, "keys")}}).Name
+	managertest.CreateObject(t, managertest.NewCluster(namespace, "bao", managertest.Fields{"paused": true}))
 	bao := &v1alpha1.OpenBaoCluster{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: "bao"}}
-	mergePatchStatus(t, bao, `{"clusterID":"`+id+`"}`)
+	managertest.MergePatchStatus(t, bao, `{"clusterID":"`+id+`"}`)
 
 	var allowed atomic.Bool
 	var rejected atomic.Int32
-	rec := &requestRecorder{intercept: func(r *http.Request) *http.Response {
+	rec := &managertest.RequestRecorder{Intercept: func(r *http.Request) *http.Response {
 		if allowed.Load() || !strings.HasSuffix(r.URL.Path, "/kmsnodereports") {
 			return nil
 		}
@@ -48,7 +49,7 @@ func TestOpenBaoCircularDependency(t *testing.T) {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() {
-		done <- openbaocluster.Run(ctx, rec.wrapConfig(env.api.RESTConfig()),
+		done <- openbaocluster.Run(ctx, rec.WrapConfig(managertest.Env.API.RESTConfig()),
 			openbaocluster.Options{Namespaces: []string{namespace}, Options: process.Options{Logger: slog.New(slog.DiscardHandler)}})
 	}()
 	t.Cleanup(func() {
@@ -63,7 +64,7 @@ func TestOpenBaoCircularDependency(t *testing.T) {
 		t.Helper()
 		poll.Eventually(t, func(g gomega.Gomega) {
 			touch := fmt.Appendf(nil, `{"metadata":{"annotations":{"reconcile-at":"%d"}}}`, time.Now().UnixNano())
-			g.Expect(env.client.Patch(t.Context(), bao, client.RawPatch(types.MergePatchType, touch))).To(gomega.Succeed())
+			g.Expect(managertest.Env.Client.Patch(t.Context(), bao, client.RawPatch(types.MergePatchType, touch))).To(gomega.Succeed())
 			current := meta.FindStatusCondition(bao.Status.Conditions, v1alpha1.ConditionDegraded)
 			g.Expect(current).NotTo(gomega.BeNil())
 			g.Expect(string(current.Status) + " " + current.Reason + " " + current.Message).To(gomega.And(gomega.HavePrefix(want),
@@ -71,25 +72,25 @@ func TestOpenBaoCircularDependency(t *testing.T) {
 		}).WithPolling(3 * time.Second).Should(gomega.Succeed())
 	}
 
-	f := newFleet(t)
-	status := f.healthyStatus(1, 1)
+	f := managertest.NewFleet(t)
+	status := f.HealthyStatus(1, 1)
 	status.Report.OpenBaoClusterIDHash = identity.Hash(id)
-	own := f.nodeName(1)
-	f.writeReport(own, status)
-	f.writeReport(f.nodeName(2), status) // This node belongs to another cluster.
-	node := createObject(t, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: own}})
-	mergePatch(t, emptyReport(own, f.provider),
+	own := f.NodeName(1)
+	f.WriteReport(own, status)
+	f.WriteReport(f.NodeName(2), status) // This node belongs to another cluster.
+	node := managertest.CreateObject(t, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: own}})
+	managertest.MergePatch(t, managertest.EmptyReport(own, f.Provider),
 		fmt.Sprintf(`{"metadata":{"ownerReferences":[{"apiVersion":"v1","kind":"Node","name":%q,"uid":%q}]}}`, own, node.UID))
 
 	waitForDegraded("False AsExpected", "")
-	eventually(t, func(g gomega.Gomega) { g.Expect(rejected.Load()).To(gomega.BeNumerically(">", 0)) })
+	managertest.Eventually(t, func(g gomega.Gomega) { g.Expect(rejected.Load()).To(gomega.BeNumerically(">", 0)) })
 	allowed.Store(true)
 	waitForDegraded("True CircularDependency", own)
 	message := meta.FindStatusCondition(bao.Status.Conditions, v1alpha1.ConditionDegraded).Message
-	if strings.Contains(message, f.nodeName(2)) {
+	if strings.Contains(message, f.NodeName(2)) {
 		t.Errorf("Degraded message includes a node of another cluster: %s", message)
 	}
 	status.Report.OpenBaoClusterIDHash = identity.Hash("another")
-	f.writeReport(own, status)
+	f.WriteReport(own, status)
 	waitForDegraded("False AsExpected", "")
 }

@@ -1,5 +1,3 @@
-//go:build e2e
-
 package manager
 
 import (
@@ -16,6 +14,7 @@ import (
 	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/api/v1alpha1"
 	"github.com/baokms/baokms/test/framework"
+	"github.com/baokms/baokms/test/framework/managertest"
 	"github.com/baokms/baokms/test/framework/testenv"
 )
 
@@ -30,21 +29,21 @@ const (
 // measurement lasts one heartbeat interval. Reports arrive at the same rate with any number of plans.
 func BenchmarkPlanController(b *testing.B) {
 	const version = 3
-	var fleets []*fleet
+	var fleets []*managertest.Fleet
 	var plans []*v1alpha1.KMSRotationPlan
 	for i := 0; b.Loop(); i++ {
-		f := &fleet{b, fmt.Sprint("cluster-", i)}
-		for _, node := range f.nodeNames(nodesPerPlan) {
-			f.writeReport(node, newBenchmarkStatus(f, node, version))
+		f := &managertest.Fleet{T: b, Provider: fmt.Sprint("cluster-", i)}
+		for _, node := range f.NodeNames(nodesPerPlan) {
+			f.WriteReport(node, newBenchmarkStatus(f, node, version))
 		}
-		fleets, plans = append(fleets, f), append(plans, f.createPlan(f.provider, nodesPerPlan, nil))
+		fleets, plans = append(fleets, f), append(plans, f.CreatePlan(f.Provider, nodesPerPlan, nil))
 	}
 	manager := testenv.Manager(b, framework.ManagerOptions{
-		Kubeconfig: testenv.Kubectl(b, env.api, framework.User{}).Kubeconfig(), Args: []string{"--leader-elect=false"},
+		Kubeconfig: testenv.Kubectl(b, managertest.Env.API, framework.User{}).Kubeconfig(), Args: []string{"--leader-elect=false"},
 	})
 	waitForVersion := func(want int32) {
 		for i, f := range fleets {
-			f.waitForStatus(plans[i], func(g gomega.Gomega, s v1alpha1.KMSRotationPlanStatus) {
+			f.WaitForStatus(plans[i], func(g gomega.Gomega, s v1alpha1.KMSRotationPlanStatus) {
 				g.Expect(s.Phase).To(gomega.Equal(v1alpha1.Steady), "%+v", s.Next)
 				g.Expect(s.EncryptionMinimum.AllowsScan(want)).To(gomega.BeTrue())
 			})
@@ -55,24 +54,24 @@ func BenchmarkPlanController(b *testing.B) {
 	b.ReportMetric(measureReports(b, manager.Pid(), fleets, version), "steady-CPU-s/min")
 	b.ReportMetric(measureReports(b, manager.Pid(), fleets, version+1), "rotating-CPU-s/min")
 	waitForVersion(version + 1)
-	reportPeakMemory(b, manager.Pid())
+	managertest.ReportPeakMemory(b, manager.Pid())
 	b.ReportMetric(0, "ns/op")
 }
 
 // newBenchmarkStatus returns a complete report status of a node that retains all older versions.
-func newBenchmarkStatus(f *fleet, node string, version int) v1alpha1.KMSNodeReportStatus {
-	status, keys := f.healthyStatus(version, version), []string{f.keyHash(version)}
+func newBenchmarkStatus(f *managertest.Fleet, node string, version int) v1alpha1.KMSNodeReportStatus {
+	status, keys := f.HealthyStatus(version, version), []string{f.KeyHash(version)}
 	status.APIServer = &v1alpha1.APIServerReport{
-		IDHash: stateHash(slices.Index(f.nodeNames(nodesPerPlan), node)), ConfigurationHash: stateHash(0),
+		IDHash: managertest.StateHash(slices.Index(f.NodeNames(nodesPerPlan), node)), ConfigurationHash: managertest.StateHash(0),
 		KeyIDHashes: keys, WriteKeyIDHashes: keys,
 	}
 	status.Report.Observations.Metadata.Seen.MinEncryptionVersion = version
 	var removed []int
 	for before := 2; before <= version; before++ {
 		removed = append(removed, before-1)
-		plan := loadDocument[report.RetirementPlan](f.t, "plan.json")
+		plan := managertest.LoadDocument[report.RetirementPlan](f.T, "plan.json")
 		plan.BeforeVersion, plan.RemovedVersions = before, slices.Clone(removed)
-		plan.ActiveKeyIDHash, plan.StateHash = f.keyHash(version), stateHash(version)
+		plan.ActiveKeyIDHash, plan.StateHash = f.KeyHash(version), managertest.StateHash(version)
 		status.RetirementPlans = append(status.RetirementPlans, v1alpha1.NodeRetirement{BeforeVersion: int32(before), Plan: plan})
 	}
 	return status
@@ -80,13 +79,13 @@ func newBenchmarkStatus(f *fleet, node string, version int) v1alpha1.KMSNodeRepo
 
 // measureReports writes every node's report once, and returns the CPU seconds per minute that the
 // process used. The result refers to the nominal report rate, even if the API server was slower.
-func measureReports(b *testing.B, pid int, fleets []*fleet, version int) float64 {
+func measureReports(b *testing.B, pid int, fleets []*managertest.Fleet, version int) float64 {
 	start, ticker := readCPUSeconds(b, pid), time.NewTicker(reportInterval)
 	defer ticker.Stop()
 	// Spread each plan's reports over the interval, so that the work queue cannot merge them.
-	for _, node := range fleets[0].nodeNames(nodesPerPlan) {
+	for _, node := range fleets[0].NodeNames(nodesPerPlan) {
 		for _, f := range fleets {
-			f.writeReport(node, newBenchmarkStatus(f, node, version))
+			f.WriteReport(node, newBenchmarkStatus(f, node, version))
 			<-ticker.C
 		}
 	}

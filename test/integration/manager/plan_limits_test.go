@@ -10,6 +10,7 @@ import (
 	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/api/v1alpha1"
 	"github.com/baokms/baokms/internal/controller/kmsrotationplan/assess"
+	"github.com/baokms/baokms/test/framework/managertest"
 )
 
 // expectNotEvaluated checks that every condition reports why the plan was not evaluated.
@@ -36,36 +37,36 @@ func expectNotEvaluated(g gomega.Gomega, s v1alpha1.KMSRotationPlanStatus, reaso
 // plans. Like TestLargestReport, this test is too CPU-intensive to run in parallel.
 func TestStatusTooLarge(t *testing.T) {
 	const nodes, size = 2, 900_000 // The total exceeds etcd's limit of 1.5 MiB.
-	f := newFleet(t)
-	oversized := f.createPlan("oversized", nodes, func(s *v1alpha1.KMSRotationPlanSpec) { s.Nodes.Except = []string{f.nodeName(nodes + 1)} })
-	small := f.createPlan("small", 0, func(s *v1alpha1.KMSRotationPlanSpec) {
-		s.Nodes = v1alpha1.NodeSet{Names: []string{f.nodeName(nodes + 1)}, Except: f.nodeNames(nodes)}
+	f := managertest.NewFleet(t)
+	oversized := f.CreatePlan("oversized", nodes, func(s *v1alpha1.KMSRotationPlanSpec) { s.Nodes.Except = []string{f.NodeName(nodes + 1)} })
+	small := f.CreatePlan("small", 0, func(s *v1alpha1.KMSRotationPlanSpec) {
+		s.Nodes = v1alpha1.NodeSet{Names: []string{f.NodeName(nodes + 1)}, Except: f.NodeNames(nodes)}
 	})
-	f.writeReport(f.nodeName(nodes+1), f.healthyStatus(3, 7))
-	for _, n := range f.nodeNames(nodes) {
+	f.WriteReport(f.NodeName(nodes+1), f.HealthyStatus(3, 7))
+	for _, n := range f.NodeNames(nodes) {
 		// The reason is unrealistic, but the schema accepts it.
-		status := f.healthyStatus(3, 7)
+		status := f.HealthyStatus(3, 7)
 		status.Report.Readiness = report.Readiness{Reasons: []string{strings.Repeat("r", size)}}
-		f.writeReport(n, status)
+		f.WriteReport(n, status)
 	}
-	rec := &requestRecorder{}
-	f.startManager(rec.wrapConfig(env.api.RESTConfig()), nil)
-	f.waitForStatus(oversized, func(g gomega.Gomega, s v1alpha1.KMSRotationPlanStatus) {
+	rec := &managertest.RequestRecorder{}
+	f.StartManager(rec.WrapConfig(managertest.Env.API.RESTConfig()), nil)
+	f.WaitForStatus(oversized, func(g gomega.Gomega, s v1alpha1.KMSRotationPlanStatus) {
 		expectNotEvaluated(g, s, assess.ReasonStatusTooLarge, "2 nodes")
 	})
-	f.waitForPhase(small, v1alpha1.Steady)
+	f.WaitForPhase(small, v1alpha1.Steady)
 	// Retries must be limited, because a rejected write is as expensive as a successful one.
 	rejected := 0
-	for _, e := range rec.recordedRequests() {
-		if e.resource == "kmsrotationplans/status" && e.status >= 400 && e.status != 409 {
+	for _, e := range rec.RecordedRequests() {
+		if e.Resource == "kmsrotationplans/status" && e.Status >= 400 && e.Status != 409 {
 			rejected++
 		}
 	}
 	if rejected < 1 || rejected > 3 {
 		t.Errorf("API server rejected the status %d times, want 1 to 3", rejected)
 	}
-	for _, n := range f.nodeNames(nodes) {
-		f.writeReport(n, f.healthyStatus(3, 7))
+	for _, n := range f.NodeNames(nodes) {
+		f.WriteReport(n, f.HealthyStatus(3, 7))
 	}
-	f.waitForPhase(oversized, v1alpha1.Steady)
+	f.WaitForPhase(oversized, v1alpha1.Steady)
 }

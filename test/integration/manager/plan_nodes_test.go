@@ -14,30 +14,31 @@ import (
 
 	"github.com/baokms/baokms/api/v1alpha1"
 	"github.com/baokms/baokms/internal/controller/kmsrotationplan/assess"
+	"github.com/baokms/baokms/test/framework/managertest"
 )
 
 // The manager starts a metadata-only Node watch when the first plan with a selector appears, and
 // tracks nodes that join and leave.
 func TestNodesBySelector(t *testing.T) {
 	t.Parallel()
-	f := newFleet(t)
-	rec := &requestRecorder{}
-	f.startManager(rec.wrapConfig(env.api.RESTConfig()), nil)
-	named := f.createPlan("named", 1, nil)
-	f.waitForPhase(named, v1alpha1.Observing)
-	for _, e := range rec.recordedRequests() {
-		if e.resource == "nodes" {
+	f := managertest.NewFleet(t)
+	rec := &managertest.RequestRecorder{}
+	f.StartManager(rec.WrapConfig(managertest.Env.API.RESTConfig()), nil)
+	named := f.CreatePlan("named", 1, nil)
+	f.WaitForPhase(named, v1alpha1.Observing)
+	for _, e := range rec.RecordedRequests() {
+		if e.Resource == "nodes" {
 			t.Fatalf("unexpected request %s before any plan has a selector", e)
 		}
 	}
 
-	role := map[string]string{f.provider: "yes"}
-	p := f.createPlan("selected", 0, func(s *v1alpha1.KMSRotationPlanSpec) {
+	role := map[string]string{f.Provider: "yes"}
+	p := f.CreatePlan("selected", 0, func(s *v1alpha1.KMSRotationPlanSpec) {
 		s.Nodes = v1alpha1.NodeSet{Selector: &metav1.LabelSelector{MatchLabels: role}}
 	})
 	waitForNodes := func(want ...string) {
 		t.Helper()
-		f.waitForStatus(p, func(g gomega.Gomega, s v1alpha1.KMSRotationPlanStatus) {
+		f.WaitForStatus(p, func(g gomega.Gomega, s v1alpha1.KMSRotationPlanStatus) {
 			names := []string{}
 			for _, n := range s.Nodes {
 				names = append(names, n.Name)
@@ -47,23 +48,23 @@ func TestNodesBySelector(t *testing.T) {
 		})
 	}
 	waitForNodes()
-	if got := conditionState(p.Status, v1alpha1.ConditionNodesReporting); got != "Unknown NoNodes" {
+	if got := managertest.ConditionState(p.Status, v1alpha1.ConditionNodesReporting); got != "Unknown NoNodes" {
 		t.Errorf("NodesReporting = %s, want Unknown NoNodes", got)
 	}
 	createNode := func(n int, labels map[string]string) *corev1.Node {
-		return createObject(t, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: f.nodeName(n), Labels: labels}})
+		return managertest.CreateObject(t, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: f.NodeName(n), Labels: labels}})
 	}
 	two := createNode(2, role)
 	waitForNodes(two.Name)
 	one := createNode(1, nil)
-	f.writeReport(two.Name, f.healthyStatus(3, 7))
-	f.waitForPhase(p, v1alpha1.Steady)
+	f.WriteReport(two.Name, f.HealthyStatus(3, 7))
+	f.WaitForPhase(p, v1alpha1.Steady)
 
 	setLabels := func(o *corev1.Node, labels map[string]string) {
 		t.Helper()
-		before := getObject(t, o).DeepCopy()
+		before := managertest.GetObject(t, o).DeepCopy()
 		o.Labels = labels
-		if err := env.client.Patch(t.Context(), o, client.MergeFrom(before)); err != nil {
+		if err := managertest.Env.Client.Patch(t.Context(), o, client.MergeFrom(before)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -73,16 +74,16 @@ func TestNodesBySelector(t *testing.T) {
 		t.Error("rewriteSafeAfter is set although a new node has not reported")
 	}
 	// The new node's report triggers a reconciliation of the plan.
-	f.writeReport(one.Name, f.healthyStatus(3, 7))
-	f.waitForPhase(p, v1alpha1.Steady)
-	setLabels(two, map[string]string{f.provider: "no"})
+	f.WriteReport(one.Name, f.HealthyStatus(3, 7))
+	f.WaitForPhase(p, v1alpha1.Steady)
+	setLabels(two, map[string]string{f.Provider: "no"})
 	waitForNodes(one.Name)
-	if err := env.client.Delete(t.Context(), one); err != nil {
+	if err := managertest.Env.Client.Delete(t.Context(), one); err != nil {
 		t.Fatal(err)
 	}
 	waitForNodes()
-	for _, e := range rec.recordedRequests() {
-		if e.resource == "nodes" && (!e.metadataOnly || e.verb != "list" && e.verb != "watch") {
+	for _, e := range rec.RecordedRequests() {
+		if e.Resource == "nodes" && (!e.MetadataOnly || e.Verb != "list" && e.Verb != "watch") {
 			t.Errorf("request %s is not a metadata-only list or watch", e)
 		}
 	}
@@ -92,10 +93,10 @@ func TestNodesBySelector(t *testing.T) {
 // report the problem and recover when permission is granted. An invalid selector is also reported.
 func TestNodeSelectorErrors(t *testing.T) {
 	t.Parallel()
-	f := newFleet(t)
+	f := managertest.NewFleet(t)
 	var mu sync.Mutex
 	hidden := true
-	rec := &requestRecorder{intercept: func(r *http.Request) *http.Response {
+	rec := &managertest.RequestRecorder{Intercept: func(r *http.Request) *http.Response {
 		mu.Lock()
 		defer mu.Unlock()
 		if !hidden || r.URL.Path != "/api/v1/nodes" {
@@ -103,39 +104,39 @@ func TestNodeSelectorErrors(t *testing.T) {
 		}
 		return &http.Response{StatusCode: http.StatusForbidden, Header: http.Header{}, Request: r, Body: io.NopCloser(bytes.NewReader(nil))}
 	}}
-	f.startManager(rec.wrapConfig(env.api.RESTConfig()), nil)
-	role := map[string]string{f.provider: "yes"}
-	createObject(t, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: f.nodeName(1), Labels: role}})
-	selected := f.createPlan("selected", 0, func(s *v1alpha1.KMSRotationPlanSpec) {
+	f.StartManager(rec.WrapConfig(managertest.Env.API.RESTConfig()), nil)
+	role := map[string]string{f.Provider: "yes"}
+	managertest.CreateObject(t, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: f.NodeName(1), Labels: role}})
+	selected := f.CreatePlan("selected", 0, func(s *v1alpha1.KMSRotationPlanSpec) {
 		s.Nodes = v1alpha1.NodeSet{Selector: &metav1.LabelSelector{MatchLabels: role}}
 	})
-	named := f.createPlan("named", 1, nil)
-	f.writeReport(f.nodeName(1), f.healthyStatus(3, 7))
-	f.waitForPhase(named, v1alpha1.Steady)
-	bad := f.createPlan("bad", 0, func(s *v1alpha1.KMSRotationPlanSpec) {
+	named := f.CreatePlan("named", 1, nil)
+	f.WriteReport(f.NodeName(1), f.HealthyStatus(3, 7))
+	f.WaitForPhase(named, v1alpha1.Steady)
+	bad := f.CreatePlan("bad", 0, func(s *v1alpha1.KMSRotationPlanSpec) {
 		s.Nodes = v1alpha1.NodeSet{Selector: &metav1.LabelSelector{MatchLabels: map[string]string{"no key": "x"}}}
 	})
-	f.waitForStatus(bad, func(g gomega.Gomega, s v1alpha1.KMSRotationPlanStatus) {
+	f.WaitForStatus(bad, func(g gomega.Gomega, s v1alpha1.KMSRotationPlanStatus) {
 		expectNotEvaluated(g, s, assess.ReasonSelectorInvalid, "spec.nodes.selector")
 	})
-	f.waitForStatus(selected, func(g gomega.Gomega, s v1alpha1.KMSRotationPlanStatus) {
+	f.WaitForStatus(selected, func(g gomega.Gomega, s v1alpha1.KMSRotationPlanStatus) {
 		expectNotEvaluated(g, s, assess.ReasonNodesUnreadable, "spec.nodes.names")
 	})
 	mu.Lock()
 	hidden = false
 	mu.Unlock()
-	f.waitForPhase(selected, v1alpha1.Steady)
+	f.WaitForPhase(selected, v1alpha1.Steady)
 }
 
 func TestNodesDefaultToControlPlane(t *testing.T) {
 	t.Parallel()
-	f := newFleet(t)
+	f := managertest.NewFleet(t)
 	for i, labels := range []map[string]string{{v1alpha1.ControlPlaneLabel: ""}, {v1alpha1.ControlPlaneLabel: "true"}, nil} {
-		createObject(t, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: f.nodeName(i + 1), Labels: labels}})
+		managertest.CreateObject(t, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: f.NodeName(i + 1), Labels: labels}})
 	}
-	f.startManager(env.api.RESTConfig(), nil)
-	f.waitForStatus(f.createPlan("plan", 0, nil), func(g gomega.Gomega, s v1alpha1.KMSRotationPlanStatus) {
-		g.Expect(s.Nodes).To(gomega.ContainElements(gomega.HaveField("Name", f.nodeName(1)), gomega.HaveField("Name", f.nodeName(2))))
-		g.Expect(s.Nodes).NotTo(gomega.ContainElement(gomega.HaveField("Name", f.nodeName(3))))
+	f.StartManager(managertest.Env.API.RESTConfig(), nil)
+	f.WaitForStatus(f.CreatePlan("plan", 0, nil), func(g gomega.Gomega, s v1alpha1.KMSRotationPlanStatus) {
+		g.Expect(s.Nodes).To(gomega.ContainElements(gomega.HaveField("Name", f.NodeName(1)), gomega.HaveField("Name", f.NodeName(2))))
+		g.Expect(s.Nodes).NotTo(gomega.ContainElement(gomega.HaveField("Name", f.NodeName(3))))
 	})
 }

@@ -14,6 +14,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/baokms/baokms/api/v1alpha1"
+	"github.com/baokms/baokms/test/framework/managertest"
 )
 
 // isStatusPatch reports whether r patches the status of the named plan.
@@ -24,35 +25,35 @@ func isStatusPatch(r *http.Request, plan string) bool {
 // The manager must not write a status that it computed from an outdated plan.
 func TestConflictTriggersReevaluation(t *testing.T) {
 	t.Parallel()
-	f := newFleet(t)
-	p := f.createPlan("plan", 1, nil)
-	f.writeReport(f.nodeName(1), f.healthyStatus(3, 7))
-	rec, target := &requestRecorder{}, p.Name
+	f := managertest.NewFleet(t)
+	p := f.CreatePlan("plan", 1, nil)
+	f.WriteReport(f.NodeName(1), f.HealthyStatus(3, 7))
+	rec, target := &managertest.RequestRecorder{}, p.Name
 	var once sync.Once
-	rec.intercept = func(r *http.Request) *http.Response {
+	rec.Intercept = func(r *http.Request) *http.Response {
 		if isStatusPatch(r, target) {
 			once.Do(func() {
 				// The spec changes after it was read and before the status is written.
 				change := []byte(`{"spec":{"nodes":{"names":["absent"]}}}`)
 				o := &v1alpha1.KMSRotationPlan{ObjectMeta: metav1.ObjectMeta{Name: target}}
-				if err := env.client.Patch(context.Background(), o, client.RawPatch("application/merge-patch+json", change)); err != nil {
+				if err := managertest.Env.Client.Patch(context.Background(), o, client.RawPatch("application/merge-patch+json", change)); err != nil {
 					t.Error(err)
 				}
 			})
 		}
 		return nil
 	}
-	f.startManager(rec.wrapConfig(env.api.RESTConfig()), nil)
-	s := f.waitForStatus(p, func(g gomega.Gomega, s v1alpha1.KMSRotationPlanStatus) {
-		g.Expect(conditionState(s, v1alpha1.ConditionConverged)).To(gomega.Equal("False NodesNotReporting"))
+	f.StartManager(rec.WrapConfig(managertest.Env.API.RESTConfig()), nil)
+	s := f.WaitForStatus(p, func(g gomega.Gomega, s v1alpha1.KMSRotationPlanStatus) {
+		g.Expect(managertest.ConditionState(s, v1alpha1.ConditionConverged)).To(gomega.Equal("False NodesNotReporting"))
 	})
 	if len(s.History) != 0 {
 		t.Errorf("history = %+v, which comes from the outdated plan", s.History)
 	}
 	var statusCodes []int
-	for _, e := range rec.recordedRequests() {
-		if e.resource == "kmsrotationplans/status" {
-			statusCodes = append(statusCodes, e.status)
+	for _, e := range rec.RecordedRequests() {
+		if e.Resource == "kmsrotationplans/status" {
+			statusCodes = append(statusCodes, e.Status)
 		}
 	}
 	// A stale cache can cause additional conflicts.
@@ -69,12 +70,12 @@ func TestConflictTriggersReevaluation(t *testing.T) {
 // A manager that starts before the CRDs are installed reconciles plans once they are available.
 func TestManagerWaitsForCRDs(t *testing.T) {
 	t.Parallel()
-	f := newFleet(t)
-	p := f.createPlan("plan", 1, nil)
-	f.writeReport(f.nodeName(1), f.healthyStatus(3, 7))
+	f := managertest.NewFleet(t)
+	p := f.CreatePlan("plan", 1, nil)
+	f.WriteReport(f.NodeName(1), f.HealthyStatus(3, 7))
 	var mu sync.Mutex
 	hidden, rejected := true, 0
-	rec := &requestRecorder{intercept: func(r *http.Request) *http.Response {
+	rec := &managertest.RequestRecorder{Intercept: func(r *http.Request) *http.Response {
 		mu.Lock()
 		defer mu.Unlock()
 		if !hidden || !strings.HasPrefix(r.URL.Path, "/apis/"+v1alpha1.GroupVersion.Group) {
@@ -84,12 +85,12 @@ func TestManagerWaitsForCRDs(t *testing.T) {
 		return &http.Response{StatusCode: http.StatusNotFound, Header: http.Header{}, Request: r,
 			Body: io.NopCloser(strings.NewReader("404 page not found"))}
 	}}
-	f.startManager(rec.wrapConfig(env.api.RESTConfig()), nil)
-	eventually(t, func(g gomega.Gomega) {
+	f.StartManager(rec.WrapConfig(managertest.Env.API.RESTConfig()), nil)
+	managertest.Eventually(t, func(g gomega.Gomega) {
 		mu.Lock()
 		defer mu.Unlock()
 		g.Expect(rejected).To(gomega.BeNumerically(">", 0))
 		hidden = false
 	})
-	f.waitForPhase(p, v1alpha1.Steady)
+	f.WaitForPhase(p, v1alpha1.Steady)
 }

@@ -15,13 +15,14 @@ import (
 
 	"github.com/baokms/baokms/api/v1alpha1"
 	"github.com/baokms/baokms/internal/controller/kmsrotationplan"
+	"github.com/baokms/baokms/test/framework/managertest"
 )
 
 // listPlanEvents returns the sorted types and reasons of a plan's Events.
 func listPlanEvents(t *testing.T, p *v1alpha1.KMSRotationPlan) []string {
 	t.Helper()
 	list := &eventsv1.EventList{}
-	if err := env.client.List(t.Context(), list, client.InNamespace("default")); err != nil {
+	if err := managertest.Env.Client.List(t.Context(), list, client.InNamespace("default")); err != nil {
 		t.Fatal(err)
 	}
 	var all []string
@@ -40,14 +41,14 @@ func listPlanEvents(t *testing.T, p *v1alpha1.KMSRotationPlan) []string {
 }
 
 // writeStatus updates a plan's status as another field manager, like a restore or a manual edit.
-func (f *fleet) writeStatus(p *v1alpha1.KMSRotationPlan, change func(*v1alpha1.KMSRotationPlanStatus)) {
-	f.t.Helper()
+func writeStatus(f *managertest.Fleet, p *v1alpha1.KMSRotationPlan, change func(*v1alpha1.KMSRotationPlanStatus)) {
+	f.T.Helper()
 	err := retry.RetryOnConflict(retry.DefaultRetry, func() error {
-		change(&getObject(f.t, p).Status)
-		return env.client.Status().Update(f.t.Context(), p, client.FieldOwner("other-writer"))
+		change(&managertest.GetObject(f.T, p).Status)
+		return managertest.Env.Client.Status().Update(f.T.Context(), p, client.FieldOwner("other-writer"))
 	})
 	if err != nil {
-		f.t.Fatal(err)
+		f.T.Fatal(err)
 	}
 }
 
@@ -55,20 +56,20 @@ func (f *fleet) writeStatus(p *v1alpha1.KMSRotationPlan, change func(*v1alpha1.K
 // ones, and then stops writing.
 func TestManagerRevertsExternalStatus(t *testing.T) {
 	t.Parallel()
-	f := newFleet(t)
-	p := f.createPlan("plan", 1, nil)
-	f.writeReport(f.nodeName(1), f.healthyStatus(3, 7))
-	f.startManager(env.api.RESTConfig(), nil)
-	f.waitForPhase(p, v1alpha1.Steady)
+	f := managertest.NewFleet(t)
+	p := f.CreatePlan("plan", 1, nil)
+	f.WriteReport(f.NodeName(1), f.HealthyStatus(3, 7))
+	f.StartManager(managertest.Env.API.RESTConfig(), nil)
+	f.WaitForPhase(p, v1alpha1.Steady)
 	want := p.Status.DeepCopy()
-	f.writeStatus(p, func(s *v1alpha1.KMSRotationPlanStatus) {
+	writeStatus(f, p, func(s *v1alpha1.KMSRotationPlanStatus) {
 		s.Phase, s.ActiveTransitVersion, s.Summary = v1alpha1.Retiring, 9, nil
 		s.Nodes = append(s.Nodes, v1alpha1.NodeStatus{Name: "ghost", Ready: true})
 		s.Retirement = &v1alpha1.RetirementStatus{BeforeVersion: 3, Digest: "sha256:" + strings.Repeat("0", 64)}
 		s.Conditions = append(s.Conditions,
 			metav1.Condition{Type: "External", Status: metav1.ConditionTrue, Reason: "ByHand", LastTransitionTime: metav1.Now()})
 	})
-	f.waitForStatus(p, func(g gomega.Gomega, s v1alpha1.KMSRotationPlanStatus) {
+	f.WaitForStatus(p, func(g gomega.Gomega, s v1alpha1.KMSRotationPlanStatus) {
 		want.ValidUntil = s.ValidUntil // It depends on the evaluation time.
 		g.Expect(equality.Semantic.DeepEqual(s, *want)).To(gomega.BeTrue(), "%+v", s)
 	})
@@ -79,15 +80,15 @@ func TestManagerRevertsExternalStatus(t *testing.T) {
 			t.Errorf("%s still owns the extra node through an %s operation", m.Manager, m.Operation)
 		}
 	}
-	f.waitForNoWrites(p)
+	waitForNoWrites(f, p)
 }
 
 // waitForNoWrites waits until the plan has been unchanged for one second.
-func (f *fleet) waitForNoWrites(p *v1alpha1.KMSRotationPlan) {
-	f.t.Helper()
-	version, since := getObject(f.t, p).ResourceVersion, time.Now()
-	eventually(f.t, func(g gomega.Gomega) {
-		if v := getObject(f.t, p).ResourceVersion; v != version {
+func waitForNoWrites(f *managertest.Fleet, p *v1alpha1.KMSRotationPlan) {
+	f.T.Helper()
+	version, since := managertest.GetObject(f.T, p).ResourceVersion, time.Now()
+	managertest.Eventually(f.T, func(g gomega.Gomega) {
+		if v := managertest.GetObject(f.T, p).ResourceVersion; v != version {
 			version, since = v, time.Now()
 		}
 		g.Expect(time.Since(since)).To(gomega.BeNumerically(">", time.Second))
@@ -98,29 +99,29 @@ func (f *fleet) waitForNoWrites(p *v1alpha1.KMSRotationPlan) {
 // timestamps, as happens when a plan is restored with its status.
 func TestRestoredSettlePeriodIsReset(t *testing.T) {
 	t.Parallel()
-	f := newFleet(t)
-	p := f.createPlan("plan", 1, nil)
-	f.writeReport(f.nodeName(1), f.healthyStatus(3, 7))
-	stop := f.startManager(env.api.RESTConfig(), nil)
-	f.waitForPhase(p, v1alpha1.Steady)
+	f := managertest.NewFleet(t)
+	p := f.CreatePlan("plan", 1, nil)
+	f.WriteReport(f.NodeName(1), f.HealthyStatus(3, 7))
+	stop := f.StartManager(managertest.Env.API.RESTConfig(), nil)
+	f.WaitForPhase(p, v1alpha1.Steady)
 	stop()
-	own := getObject(t, p).Status.DeepCopy()
-	if err := env.client.Delete(t.Context(), p); err != nil {
+	own := managertest.GetObject(t, p).Status.DeepCopy()
+	if err := managertest.Env.Client.Delete(t.Context(), p); err != nil {
 		t.Fatal(err)
 	}
 	p.ObjectMeta = metav1.ObjectMeta{Name: p.Name}
-	createObject(t, p)
-	f.writeStatus(p, func(s *v1alpha1.KMSRotationPlanStatus) { *s = *own })
-	f.startManager(env.api.RESTConfig(), nil)
-	unhealthy := f.healthyStatus(3, 8)
+	managertest.CreateObject(t, p)
+	writeStatus(f, p, func(s *v1alpha1.KMSRotationPlanStatus) { *s = *own })
+	f.StartManager(managertest.Env.API.RESTConfig(), nil)
+	unhealthy := f.HealthyStatus(3, 8)
 	unhealthy.Report.Readiness.Ready, unhealthy.Report.Readiness.Reasons = false, []string{"status_stale"}
-	f.writeReport(f.nodeName(1), unhealthy)
-	s := f.waitForStatus(p, func(g gomega.Gomega, s v1alpha1.KMSRotationPlanStatus) {
-		g.Expect(conditionState(s, v1alpha1.ConditionRewriteSafe)).To(gomega.Equal("False NotConverged"))
+	f.WriteReport(f.NodeName(1), unhealthy)
+	s := f.WaitForStatus(p, func(g gomega.Gomega, s v1alpha1.KMSRotationPlanStatus) {
+		g.Expect(managertest.ConditionState(s, v1alpha1.ConditionRewriteSafe)).To(gomega.Equal("False NotConverged"))
 		g.Expect(s.ConvergedSince).To(gomega.BeNil())
 	})
 	if s.RewriteSafeAfter != nil {
 		t.Errorf("rewriteSafeAfter = %v after losing convergence, want nil", s.RewriteSafeAfter)
 	}
-	f.waitForNoWrites(p)
+	waitForNoWrites(f, p)
 }

@@ -28,6 +28,7 @@ import (
 	"github.com/baokms/baokms/internal/reporter"
 	"github.com/baokms/baokms/internal/testutil/logtest"
 	"github.com/baokms/baokms/internal/testutil/poll"
+	"github.com/baokms/baokms/test/framework/managertest"
 	"github.com/baokms/baokms/test/framework/testenv"
 )
 
@@ -51,7 +52,7 @@ type reportSocket struct {
 func newReportSocket(t *testing.T, provider string) *reportSocket {
 	t.Helper()
 	s := &reportSocket{path: filepath.Join(testenv.Dir(t), "report.sock"),
-		nodeReport: loadDocument[report.NodeReport](t, "node-healthy.json")}
+		nodeReport: managertest.LoadDocument[report.NodeReport](t, "node-healthy.json")}
 	s.nodeReport.Provider.Name = provider
 	s.nodeReport.Snapshots[0].State = report.SnapshotRetired // so that the node has a retirement plan
 	s.start(t)
@@ -98,7 +99,7 @@ func (s *reportSocket) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 var applyReporterRBACOnce = sync.OnceValue(func() error {
-	return applyManifests("rbac/reporter-role.yaml", "rbac/reporter-binding.yaml", "admission/reporter-policy.yaml")
+	return managertest.ApplyManifests("rbac/reporter-role.yaml", "rbac/reporter-binding.yaml", "admission/reporter-policy.yaml")
 })
 
 // applyReporterRBAC installs the reporter's RBAC manifests and admission policy, and waits until
@@ -108,55 +109,38 @@ func applyReporterRBAC(t *testing.T) {
 	if err := applyReporterRBACOnce(); err != nil {
 		t.Fatal(err)
 	}
-	unbound := env.clientFor(t, rest.ImpersonationConfig{
-		UserName: "system:serviceaccount:" + managerNamespace + ":" + reporterAccount, Groups: []string{"system:authenticated"}})
-	eventually(t, func(g gomega.Gomega) {
-		err := unbound.Create(t.Context(), emptyReport(uniqueName(t, "policy"), "p"), client.DryRunAll)
-		g.Expect(err).To(beDeniedByPolicy(reporterPolicy, "token"))
+	unbound := managertest.Env.ClientFor(t, rest.ImpersonationConfig{
+		UserName: "system:serviceaccount:" + managertest.ManagerNamespace + ":" + reporterAccount, Groups: []string{"system:authenticated"}})
+	managertest.Eventually(t, func(g gomega.Gomega) {
+		err := unbound.Create(t.Context(), managertest.EmptyReport(managertest.UniqueName(t, "policy"), "p"), client.DryRunAll)
+		g.Expect(err).To(managertest.BeDeniedByPolicy(reporterPolicy, "token"))
 	})
-}
-
-func emptyReport(node, provider string) *v1alpha1.KMSNodeReport {
-	r := &v1alpha1.KMSNodeReport{Spec: v1alpha1.KMSNodeReportSpec{ProviderName: provider, NodeName: node}}
-	r.Name = r.Spec.ReportName()
-	return r
 }
 
 // newReporterConfig creates a Node and a reporter Pod, and returns a client configuration with a
 // Pod-bound token like the one that the kubelet mounts.
 func newReporterConfig(t *testing.T, node string) *rest.Config {
 	t.Helper()
-	createObject(t, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: node}})
-	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: node, Namespace: managerNamespace}}
+	managertest.CreateObject(t, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: node}})
+	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: node, Namespace: managertest.ManagerNamespace}}
 	pod.Spec = corev1.PodSpec{
 		NodeName: node, ServiceAccountName: reporterAccount,
 		Containers: []corev1.Container{{Name: "node-reporter", Image: "reporter"}},
 	}
-	if err := env.client.Create(t.Context(), pod); err != nil {
+	if err := managertest.Env.Client.Create(t.Context(), pod); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		if err := env.client.Delete(context.Background(), pod, client.GracePeriodSeconds(0)); err != nil {
+		if err := managertest.Env.Client.Delete(context.Background(), pod, client.GracePeriodSeconds(0)); err != nil {
 			t.Errorf("removing the pod: %v", err)
 		}
 	})
-	return configWithToken(createToken(t, managerNamespace, reporterAccount,
+	return configWithToken(managertest.CreateToken(t, managertest.ManagerNamespace, reporterAccount,
 		&authenticationv1.BoundObjectReference{APIVersion: "v1", Kind: "Pod", Name: pod.Name, UID: pod.UID}))
 }
 
-// createToken returns a service account token. bound may be nil.
-func createToken(t *testing.T, namespace, name string, bound *authenticationv1.BoundObjectReference) string {
-	t.Helper()
-	account := &corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Name: name, Namespace: namespace}}
-	request := &authenticationv1.TokenRequest{Spec: authenticationv1.TokenRequestSpec{BoundObjectRef: bound}}
-	if err := env.client.SubResource("token").Create(t.Context(), account, request); err != nil {
-		t.Fatal(err)
-	}
-	return request.Status.Token
-}
-
 func configWithToken(token string) *rest.Config {
-	c := rest.AnonymousClientConfig(env.api.RESTConfig())
+	c := rest.AnonymousClientConfig(managertest.Env.API.RESTConfig())
 	c.BearerToken = token
 	c.QPS, c.Burst = 1000, 2000
 	return c
@@ -164,7 +148,7 @@ func configWithToken(token string) *rest.Config {
 
 func newClient(t *testing.T, c *rest.Config) client.WithWatch {
 	t.Helper()
-	watchClient, err := client.NewWithWatch(c, client.Options{Scheme: env.scheme})
+	watchClient, err := client.NewWithWatch(c, client.Options{Scheme: managertest.Env.Scheme})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -218,9 +202,9 @@ func runReporter(t *testing.T, node string, s *reportSocket, c *rest.Config) *ru
 	t.Cleanup(func() {
 		running.stop()
 		all := &v1alpha1.KMSNodeReportList{}
-		err := env.client.List(context.Background(), all, matchNode(node))
+		err := managertest.Env.Client.List(context.Background(), all, matchNode(node))
 		for i := range all.Items {
-			err = errors.Join(err, client.IgnoreNotFound(env.client.Delete(context.Background(), &all.Items[i])))
+			err = errors.Join(err, client.IgnoreNotFound(managertest.Env.Client.Delete(context.Background(), &all.Items[i])))
 		}
 		if err != nil {
 			t.Errorf("removing the report: %v", err)
@@ -238,8 +222,8 @@ func matchNode(node string) client.MatchingFields {
 func waitForReport(t *testing.T, node string, check func(g gomega.Gomega, o *v1alpha1.KMSNodeReport)) *v1alpha1.KMSNodeReport {
 	t.Helper()
 	found := &v1alpha1.KMSNodeReportList{}
-	eventually(t, func(g gomega.Gomega) {
-		g.Expect(env.client.List(t.Context(), found, matchNode(node))).To(gomega.Succeed())
+	managertest.Eventually(t, func(g gomega.Gomega) {
+		g.Expect(managertest.Env.Client.List(t.Context(), found, matchNode(node))).To(gomega.Succeed())
 		g.Expect(found.Items).To(gomega.HaveLen(1))
 		check(g, &found.Items[0])
 	})

@@ -15,15 +15,16 @@ import (
 
 	"github.com/baokms/baokms/api/v1alpha1"
 	"github.com/baokms/baokms/internal/reporter"
+	"github.com/baokms/baokms/test/framework/managertest"
 )
 
 // waitForProviderReports waits until a provider has want reports, all reachable, and returns them.
 func waitForProviderReports(t *testing.T, provider string, want int) []v1alpha1.KMSNodeReport {
 	t.Helper()
 	var found []v1alpha1.KMSNodeReport
-	eventually(t, func(g gomega.Gomega) {
+	managertest.Eventually(t, func(g gomega.Gomega) {
 		all := &v1alpha1.KMSNodeReportList{}
-		g.Expect(env.client.List(t.Context(), all)).To(gomega.Succeed())
+		g.Expect(managertest.Env.Client.List(t.Context(), all)).To(gomega.Succeed())
 		found = nil
 		for _, r := range all.Items {
 			if r.Spec.ProviderName == provider {
@@ -39,10 +40,10 @@ func waitForProviderReports(t *testing.T, provider string, want int) []v1alpha1.
 // Nodes with the same name in two workload clusters can report to one management cluster.
 func TestReportsFromMultipleClusters(t *testing.T) {
 	t.Parallel()
-	node := uniqueName(t, "cp-1")
-	a, b := uniqueName(t, "a"), uniqueName(t, "b")
+	node := managertest.UniqueName(t, "cp-1")
+	a, b := managertest.UniqueName(t, "a"), managertest.UniqueName(t, "b")
 	for _, provider := range []string{a, b} {
-		runReporter(t, node, newReportSocket(t, provider), env.api.RESTConfig())
+		runReporter(t, node, newReportSocket(t, provider), managertest.Env.API.RESTConfig())
 	}
 	for _, provider := range []string{a, b} {
 		if r := waitForProviderReports(t, provider, 1)[0]; len(r.OwnerReferences) != 0 {
@@ -55,9 +56,9 @@ func TestReportsFromMultipleClusters(t *testing.T) {
 func TestReportIsOwnedByNode(t *testing.T) {
 	t.Parallel()
 	applyReporterRBAC(t)
-	provider, node := uniqueName(t, "provider"), uniqueName(t, "cp-1")
+	provider, node := managertest.UniqueName(t, "provider"), managertest.UniqueName(t, "cp-1")
 	runReporter(t, node, newReportSocket(t, provider), newReporterConfig(t, node))
-	owner := getObject(t, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: node}})
+	owner := managertest.GetObject(t, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: node}})
 	r := waitForProviderReports(t, provider, 1)[0]
 	if o := r.OwnerReferences; len(o) != 1 || o[0] != (metav1.OwnerReference{APIVersion: "v1", Kind: "Node", Name: node, UID: owner.UID}) {
 		t.Errorf("owners %+v, want the Node %s with UID %s", o, node, owner.UID)
@@ -68,16 +69,16 @@ func TestReportIsOwnedByNode(t *testing.T) {
 // and write only its own report.
 func TestRemoteReporter(t *testing.T) {
 	t.Parallel()
-	if err := errors.Join(applyReporterRBACOnce(), applyManifests("remote-reporters/remote-reporters.yaml")); err != nil {
+	if err := errors.Join(applyReporterRBACOnce(), managertest.ApplyManifests("remote-reporters/remote-reporters.yaml")); err != nil {
 		t.Fatal(err)
 	}
 	const namespace = "baokms-reporters"
-	node := uniqueName(t, "cp-1")
+	node := managertest.UniqueName(t, "cp-1")
 	account := func(name string) *corev1.ServiceAccount {
-		return createObject(t, &corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name}})
+		return managertest.CreateObject(t, &corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name}})
 	}
-	own, other := account(emptyReport(node, "a").Name), account(emptyReport(node, "b").Name)
-	first, file := createToken(t, namespace, own.Name, nil)+"\n", filepath.Join(t.TempDir(), "token")
+	own, other := account(managertest.EmptyReport(node, "a").Name), account(managertest.EmptyReport(node, "b").Name)
+	first, file := managertest.CreateToken(t, namespace, own.Name, nil)+"\n", filepath.Join(t.TempDir(), "token")
 	if err := os.WriteFile(file, []byte(first), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -89,7 +90,7 @@ func TestRemoteReporter(t *testing.T) {
 		t.Errorf("Renew of a new token = %t, %v; want false, nil", renewed, err)
 	}
 	later := time.Now().Add(31 * time.Minute)
-	eventually(t, func(g gomega.Gomega) { // Roles take effect asynchronously.
+	managertest.Eventually(t, func(g gomega.Gomega) { // Roles take effect asynchronously.
 		renewed, err := token.Renew(t.Context(), later)
 		g.Expect(err).NotTo(gomega.HaveOccurred())
 		g.Expect(renewed).To(gomega.BeTrue())
@@ -104,14 +105,14 @@ func TestRemoteReporter(t *testing.T) {
 		t.Errorf("unexpected warning: %s", line)
 	}
 
-	beDenied := beDeniedByPolicy("bao-kms-remote-reporters", own.Name, other.Name)
-	eventually(t, func(g gomega.Gomega) { // Policies take effect asynchronously.
+	beDenied := managertest.BeDeniedByPolicy("bao-kms-remote-reporters", own.Name, other.Name)
+	managertest.Eventually(t, func(g gomega.Gomega) { // Policies take effect asynchronously.
 		err := c.SubResource("token").Create(t.Context(), other, &authenticationv1.TokenRequest{})
 		g.Expect(err).To(beDenied)
 	})
 	g := gomega.NewWithT(t)
-	g.Expect(c.Create(t.Context(), emptyReport(node, "b"), client.DryRunAll)).To(beDenied)
+	g.Expect(c.Create(t.Context(), managertest.EmptyReport(node, "b"), client.DryRunAll)).To(beDenied)
 	status := client.RawPatch("application/merge-patch+json", []byte(`{"status":{"observedAt":"2026-11-30T06:15:00Z"}}`))
-	unauthorized := newClient(t, configWithToken(createToken(t, namespace, other.Name, nil)))
-	g.Expect(unauthorized.Status().Patch(t.Context(), emptyReport(node, "a"), status)).To(beDenied)
+	unauthorized := newClient(t, configWithToken(managertest.CreateToken(t, namespace, other.Name, nil)))
+	g.Expect(unauthorized.Status().Patch(t.Context(), managertest.EmptyReport(node, "a"), status)).To(beDenied)
 }

@@ -17,12 +17,13 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/baokms/baokms/api/v1alpha1"
+	"github.com/baokms/baokms/test/framework/managertest"
 )
 
 // loadReporterRole reads the reporter's ClusterRole from config/rbac.
 func loadReporterRole(t *testing.T) *rbacv1.ClusterRole {
 	t.Helper()
-	all := mustReadManifests(t, "rbac/reporter-role.yaml")
+	all := managertest.MustReadManifests(t, "rbac/reporter-role.yaml")
 	if len(all) != 1 {
 		t.Fatalf("%d objects, want one", len(all))
 	}
@@ -41,25 +42,25 @@ func TestReporterRBACIsMinimal(t *testing.T) {
 	for _, rule := range loadReporterRole(t).Rules {
 		for _, resource := range rule.Resources {
 			for _, verb := range rule.Verbs {
-				granted = append(granted, apiRequest{group: rule.APIGroups[0], resource: resource, verb: verb}.String())
+				granted = append(granted, managertest.APIRequest{Group: rule.APIGroups[0], Resource: resource, Verb: verb}.String())
 			}
 		}
 	}
 	slices.Sort(granted)
-	provider, node := uniqueName(t, "provider"), uniqueName(t, "cp-1")
-	rec := &requestRecorder{}
+	provider, node := managertest.UniqueName(t, "provider"), managertest.UniqueName(t, "cp-1")
+	rec := &managertest.RequestRecorder{}
 	s := newReportSocket(t, provider)
 	s.stop() // Without a provider, the reporter looks up its existing report.
-	r := runReporter(t, node, s, rec.wrapConfig(newReporterConfig(t, node)))
-	eventually(t, func(g gomega.Gomega) { g.Expect(rec.recordedRequests()).NotTo(gomega.BeEmpty()) })
+	r := runReporter(t, node, s, rec.WrapConfig(newReporterConfig(t, node)))
+	managertest.Eventually(t, func(g gomega.Gomega) { g.Expect(rec.RecordedRequests()).NotTo(gomega.BeEmpty()) })
 	s.start(t)
 	waitForReport(t, node, func(g gomega.Gomega, o *v1alpha1.KMSNodeReport) {
 		expectReachable(g, o, metav1.ConditionTrue, "Responding")
 		g.Expect(o.Status.RetirementPlans).To(gomega.HaveLen(1))
 	})
-	eventually(t, func(g gomega.Gomega) {
+	managertest.Eventually(t, func(g gomega.Gomega) {
 		used := map[string]bool{}
-		for _, e := range rec.recordedRequests() {
+		for _, e := range rec.RecordedRequests() {
 			used[e.String()] = true
 		}
 		g.Expect(slices.Sorted(maps.Keys(used))).To(gomega.Equal(granted))
@@ -74,10 +75,10 @@ func TestReporterRBACIsMinimal(t *testing.T) {
 func TestReporterForbiddenRequests(t *testing.T) {
 	t.Parallel()
 	applyReporterRBAC(t)
-	node := uniqueName(t, "cp-1")
+	node := managertest.UniqueName(t, "cp-1")
 	c := newClient(t, newReporterConfig(t, node))
-	own := createObject(t, emptyReport(node, "p"))
-	plan := createObject(t, &v1alpha1.KMSRotationPlan{ObjectMeta: metav1.ObjectMeta{Name: uniqueName(t, "plan")},
+	own := managertest.CreateObject(t, managertest.EmptyReport(node, "p"))
+	plan := managertest.CreateObject(t, &v1alpha1.KMSRotationPlan{ObjectMeta: metav1.ObjectMeta{Name: managertest.UniqueName(t, "plan")},
 		Spec: v1alpha1.KMSRotationPlanSpec{ProviderName: "p"}})
 	merge := client.RawPatch("application/merge-patch+json", []byte(`{"metadata":{"labels":{"a":"b"}}}`))
 	ctx := t.Context()
@@ -103,48 +104,48 @@ func TestReporterForbiddenRequests(t *testing.T) {
 func TestReporterIsRestrictedToOwnNode(t *testing.T) {
 	t.Parallel()
 	applyReporterRBAC(t)
-	ownNode, other := uniqueName(t, "cp-1"), uniqueName(t, "cp-2")
+	ownNode, other := managertest.UniqueName(t, "cp-1"), managertest.UniqueName(t, "cp-2")
 	pod := newReporterConfig(t, ownNode)
-	nodeObject := getObject(t, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: ownNode}})
-	onNode := configWithToken(createToken(t, managerNamespace, reporterAccount,
+	nodeObject := managertest.GetObject(t, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: ownNode}})
+	onNode := configWithToken(managertest.CreateToken(t, managertest.ManagerNamespace, reporterAccount,
 		&authenticationv1.BoundObjectReference{APIVersion: "v1", Kind: "Node", Name: ownNode, UID: nodeObject.UID}))
-	unbound := configWithToken(createToken(t, managerNamespace, reporterAccount, nil))
-	createObject(t, emptyReport(other, "p"))
-	beDenied := beDeniedByPolicy(reporterPolicy, ownNode, other, "--node-name")
+	unbound := configWithToken(managertest.CreateToken(t, managertest.ManagerNamespace, reporterAccount, nil))
+	managertest.CreateObject(t, managertest.EmptyReport(other, "p"))
+	beDenied := managertest.BeDeniedByPolicy(reporterPolicy, ownNode, other, "--node-name")
 	status := client.RawPatch("application/merge-patch+json", []byte(`{"status":{"observedAt":"2026-11-30T06:15:00Z"}}`))
 
 	for boundTo, token := range map[string]*rest.Config{"pod": pod, "node": onNode} {
 		t.Run(boundTo, func(t *testing.T) {
 			c := newClient(t, token)
-			own := emptyReport(ownNode, "p")
+			own := managertest.EmptyReport(ownNode, "p")
 			if err := c.Create(t.Context(), own); err != nil {
 				t.Fatalf("creating the node's own report: %v", err)
 			}
-			deleteOnCleanup(t, own)
+			managertest.DeleteOnCleanup(t, own)
 			if err := c.Status().Patch(t.Context(), own, status); err != nil {
 				t.Fatalf("patching the status of the node's own report: %v", err)
 			}
 			for description, err := range map[string]error{
-				"create": c.Create(t.Context(), emptyReport(other, "p")),
-				"status": c.Status().Patch(t.Context(), emptyReport(other, "p"), status),
+				"create": c.Create(t.Context(), managertest.EmptyReport(other, "p")),
+				"status": c.Status().Patch(t.Context(), managertest.EmptyReport(other, "p"), status),
 			} {
 				gomega.NewWithT(t).Expect(err).To(gomega.And(gomega.Satisfy(apierrors.IsForbidden), beDenied), description)
 			}
-			misnamed := emptyReport(ownNode, "p")
-			misnamed.Name = emptyReport(other, "q").Name
+			misnamed := managertest.EmptyReport(ownNode, "p")
+			misnamed.Name = managertest.EmptyReport(other, "q").Name
 			assertRejected(t, c.Create(t.Context(), misnamed), "", ruleMessage(t, reportCRD, "", false))
-			if err := env.client.Delete(t.Context(), own); err != nil {
+			if err := managertest.Env.Client.Delete(t.Context(), own); err != nil {
 				t.Fatal(err)
 			}
 		})
 	}
-	if o := getObject(t, emptyReport(other, "p")); o.Status.ObservedAt != nil {
+	if o := managertest.GetObject(t, managertest.EmptyReport(other, "p")); o.Status.ObservedAt != nil {
 		t.Error("another node's report was written")
 	}
-	err := newClient(t, unbound).Create(t.Context(), emptyReport(ownNode, "p"))
-	gomega.NewWithT(t).Expect(err).To(gomega.And(gomega.Satisfy(apierrors.IsForbidden), beDeniedByPolicy(reporterPolicy, "token")))
+	err := newClient(t, unbound).Create(t.Context(), managertest.EmptyReport(ownNode, "p"))
+	gomega.NewWithT(t).Expect(err).To(gomega.And(gomega.Satisfy(apierrors.IsForbidden), managertest.BeDeniedByPolicy(reporterPolicy, "token")))
 
 	// A reporter with the wrong node name exposes the denial through its readiness check.
 	r := runReporter(t, other, newReportSocket(t, "p"), pod)
-	eventually(t, func(g gomega.Gomega) { g.Expect(r.Ready()).To(beDenied) })
+	managertest.Eventually(t, func(g gomega.Gomega) { g.Expect(r.Ready()).To(beDenied) })
 }

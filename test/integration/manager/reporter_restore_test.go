@@ -11,6 +11,7 @@ import (
 	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/api/v1alpha1"
 	"github.com/baokms/baokms/internal/testutil/poll"
+	"github.com/baokms/baokms/test/framework/managertest"
 )
 
 // The reporter completely replaces a status from another writer, such as a restore, without failing
@@ -18,14 +19,14 @@ import (
 func TestReporterReplacesRestoredStatus(t *testing.T) {
 	t.Parallel()
 	applyReporterRBAC(t)
-	provider, node := uniqueName(t, "provider"), uniqueName(t, "cp-1")
+	provider, node := managertest.UniqueName(t, "provider"), managertest.UniqueName(t, "cp-1")
 	failedPlan := func(before int32) v1alpha1.NodeRetirement {
-		return v1alpha1.NodeRetirement{BeforeVersion: before, Problem: loadDocument[report.Problem](t, "problem.json")}
+		return v1alpha1.NodeRetirement{BeforeVersion: before, Problem: managertest.LoadDocument[report.Problem](t, "problem.json")}
 	}
 	restore := func() {
 		t.Helper()
 		old := v1alpha1.KMSNodeReportStatus{
-			ObservedAt: &metav1.Time{Time: time.Now().Add(-time.Hour)}, Report: loadDocument[report.NodeReport](t, "node-rotating.json"),
+			ObservedAt: &metav1.Time{Time: time.Now().Add(-time.Hour)}, Report: managertest.LoadDocument[report.NodeReport](t, "node-rotating.json"),
 			RetirementPlans: []v1alpha1.NodeRetirement{failedPlan(2), failedPlan(3)},
 			Conditions:      []metav1.Condition{newCondition(v1alpha1.ConditionProviderReachable, metav1.ConditionFalse)},
 		}
@@ -34,11 +35,11 @@ func TestReporterReplacesRestoredStatus(t *testing.T) {
 			t.Fatalf("fixture has no pending rotation: %+v", old.Report.Rotation)
 		}
 		// The reporter may write between the read and the update.
-		eventually(t, func(g gomega.Gomega) {
-			o := emptyReport(node, provider)
-			g.Expect(env.client.Get(t.Context(), client.ObjectKeyFromObject(o), o)).To(gomega.Succeed())
+		managertest.Eventually(t, func(g gomega.Gomega) {
+			o := managertest.EmptyReport(node, provider)
+			g.Expect(managertest.Env.Client.Get(t.Context(), client.ObjectKeyFromObject(o), o)).To(gomega.Succeed())
 			o.Status = old
-			g.Expect(env.client.Status().Update(t.Context(), o, client.FieldOwner("restore"))).To(gomega.Succeed())
+			g.Expect(managertest.Env.Client.Status().Update(t.Context(), o, client.FieldOwner("restore"))).To(gomega.Succeed())
 		})
 	}
 	waitForCurrentStatus := func(want ...int32) {
@@ -56,7 +57,7 @@ func TestReporterReplacesRestoredStatus(t *testing.T) {
 			g.Expect(got).To(gomega.Equal(want))
 		})
 	}
-	createObject(t, emptyReport(node, provider))
+	managertest.CreateObject(t, managertest.EmptyReport(node, provider))
 	restore()
 	socket := newReportSocket(t, provider)
 	r := runReporter(t, node, socket, newReporterConfig(t, node))
@@ -79,21 +80,21 @@ func TestReporterReplacesRestoredStatus(t *testing.T) {
 func TestReporterIgnoresUnownedFields(t *testing.T) {
 	t.Parallel()
 	applyReporterRBAC(t)
-	provider, node := uniqueName(t, "provider"), uniqueName(t, "cp-1")
-	o := createObject(t, emptyReport(node, provider))
+	provider, node := managertest.UniqueName(t, "provider"), managertest.UniqueName(t, "cp-1")
+	o := managertest.CreateObject(t, managertest.EmptyReport(node, provider))
 	o.Status.Conditions = []metav1.Condition{newCondition(v1alpha1.ConditionAPIServerReadable, metav1.ConditionTrue)}
-	if err := env.client.Status().Update(t.Context(), o, client.FieldOwner("restore")); err != nil {
+	if err := managertest.Env.Client.Status().Update(t.Context(), o, client.FieldOwner("restore")); err != nil {
 		t.Fatal(err)
 	}
-	rec := &requestRecorder{}
+	rec := &managertest.RequestRecorder{}
 	socket := newReportSocket(t, provider)
 	started := time.Now()
-	runReporter(t, node, socket, rec.wrapConfig(newReporterConfig(t, node)))
+	runReporter(t, node, socket, rec.WrapConfig(newReporterConfig(t, node)))
 	waitForReport(t, node, func(g gomega.Gomega, o *v1alpha1.KMSNodeReport) { g.Expect(o.Status.Report).NotTo(gomega.BeNil()) })
 	poll.Until(t, "40 polls of the report socket", func() bool { return socket.requests.Load() >= 40 })
 	writes := 0
-	for _, e := range rec.recordedRequests() {
-		if e.verb == "patch" {
+	for _, e := range rec.RecordedRequests() {
+		if e.Verb == "patch" {
 			writes++
 		}
 	}

@@ -23,6 +23,7 @@ import (
 	"github.com/baokms/baokms/internal/testutil/poll"
 	"github.com/baokms/baokms/test/framework"
 	"github.com/baokms/baokms/test/framework/kmstest"
+	"github.com/baokms/baokms/test/framework/managertest"
 	"github.com/baokms/baokms/test/framework/testenv"
 )
 
@@ -52,15 +53,15 @@ func (r *retireRun) requireExit(t *testing.T, code int, message string) {
 }
 
 // startWorkloadNode adds a node to c that reports to the shared API server.
-func (f *fleet) startWorkloadNode(t *testing.T, c *kmstest.Cluster, extraFields map[string]any) *kmstest.Node {
+func startWorkloadNode(f *managertest.Fleet, t *testing.T, c *kmstest.Cluster, extraFields map[string]any) *kmstest.Node {
 	t.Helper()
-	fields := map[string]any{"transit.keyIdScope.providerName": f.provider,
+	fields := map[string]any{"transit.keyIdScope.providerName": f.Provider,
 		"status.probeInterval": "300ms", "rotation.requireStableObservationCount": 1, "rotation.activationDelay": "1ms"}
 	maps.Copy(fields, extraFields)
 	n := c.StartNode(fields, "--etcd-compaction-interval=0")
-	name := f.nodeName(len(c.Nodes))
-	f.writeReport(name, v1alpha1.KMSNodeReportStatus{}) // adds the fleet's labels
-	runReporter(t, name, &reportSocket{path: n.Provider.Files.ReportSocket}, env.api.RESTConfig())
+	name := f.NodeName(len(c.Nodes))
+	f.WriteReport(name, v1alpha1.KMSNodeReportStatus{}) // adds the fleet's labels
+	runReporter(t, name, &reportSocket{path: n.Provider.Files.ReportSocket}, managertest.Env.API.RESTConfig())
 	return n
 }
 
@@ -76,17 +77,17 @@ func readRevision(t *testing.T, n *kmstest.Node) string {
 
 func TestRetireFromManagementCluster(t *testing.T) {
 	t.Parallel()
-	f, c := newFleet(t), kmstest.NewCluster(t)
-	onDisk := f.startWorkloadNode(t, c, nil)
+	f, c := managertest.NewFleet(t), kmstest.NewCluster(t)
+	onDisk := startWorkloadNode(f, t, c, nil)
 	onDisk.MustCreateSecret("old")
 	oldSeed := kmstest.EncryptSeed(t, onDisk.Provider)
 	c.RotateKey(2, onDisk)
 	onDisk.MustCreateSecret("new")
-	plan := f.createPlan("plan", 2, nil)
-	kmstest.Must(t, env.client.Patch(t.Context(), plan, client.RawPatch("application/merge-patch+json",
+	plan := f.CreatePlan("plan", 2, nil)
+	kmstest.Must(t, managertest.Env.Client.Patch(t.Context(), plan, client.RawPatch("application/merge-patch+json",
 		[]byte(`{"metadata":{"annotations":{"owner":"no","argocd.argoproj.io/tracking-id":"app"}}}`))))
-	f.startManager(env.api.RESTConfig(), nil)
-	kubectl := testenv.Kubectl(t, env.api, framework.User{})
+	f.StartManager(managertest.Env.API.RESTConfig(), nil)
+	kubectl := testenv.Kubectl(t, managertest.Env.API, framework.User{})
 	retire := func(flags ...string) *retireRun {
 		return startRetire(t, append([]string{plan.Name, "--kubeconfig", kubectl.Kubeconfig(), "--etcd", c.Etcd.Endpoint()}, flags...)...)
 	}
@@ -94,7 +95,7 @@ func TestRetireFromManagementCluster(t *testing.T) {
 	retire("--before", "2", "--timeout", "1s").requireExit(t, 4, "--timeout")
 	retire("--before", "2", "--after-revision", "1").requireExit(t, 4, "--after-revision was read before")
 	c.SetMinVersion("encryption", 2)
-	inMemory := f.startWorkloadNode(t, c, map[string]any{"state.mode": "memory", "state.path": nil, "state.retiredBefore": 1})
+	inMemory := startWorkloadNode(f, t, c, map[string]any{"state.mode": "memory", "state.path": nil, "state.retiredBefore": 1})
 	retire("--before", "2").requireExit(t, 4, assess.ReasonOldVersionsInUse)
 	retire("--before", "3").requireExit(t, 4, "version 2")
 
@@ -102,7 +103,7 @@ func TestRetireFromManagementCluster(t *testing.T) {
 	run := retire("--before", "2")
 	poll.Until(t, "retire to wait for compaction", func() bool { return strings.Contains(run.stderr.String(), "compaction") })
 	kmstest.Must(t, c.Etcd.Compact(t.Context()))
-	run.requireExit(t, 0, f.nodeName(2))
+	run.requireExit(t, 0, f.NodeName(2))
 
 	// A snapshot does not contain the plan, so it needs a revision that dates it.
 	snapshot := filepath.Join(testenv.Dir(t), "snapshot.db")
@@ -111,7 +112,7 @@ func TestRetireFromManagementCluster(t *testing.T) {
 	fromSnapshot := []string{plan.Name, "--kubeconfig", kubectl.Kubeconfig(), "--etcd", snapshot, "--before", "2"}
 	startRetire(t, fromSnapshot...).requireExit(t, 4, "pass --after-revision")
 	startRetire(t, append(fromSnapshot, "--after-revision", "1000000")...).requireExit(t, 4, assess.ReasonScanTooOld)
-	startRetire(t, append(fromSnapshot, "--after-revision", revision)...).requireExit(t, 0, f.nodeName(2))
+	startRetire(t, append(fromSnapshot, "--after-revision", revision)...).requireExit(t, 0, f.NodeName(2))
 
 	var generated v1alpha1.KMSRotationPlan
 	kmstest.Must(t, yaml.UnmarshalStrict(run.stdout.Bytes(), &generated))
@@ -123,8 +124,8 @@ func TestRetireFromManagementCluster(t *testing.T) {
 	kmstest.Must(t, os.WriteFile(file, run.stdout.Bytes(), 0o600))
 	_, err := kubectl.Run(t.Context(), "apply", "-f", filepath.Dir(file))
 	kmstest.Must(t, err)
-	f.waitForStatus(plan, func(g gomega.Gomega, s v1alpha1.KMSRotationPlanStatus) {
-		g.Expect(conditionState(s, v1alpha1.ConditionRetired)).To(gomega.Equal("False "+assess.ReasonApproved), "%v", s.Conditions)
+	f.WaitForStatus(plan, func(g gomega.Gomega, s v1alpha1.KMSRotationPlanStatus) {
+		g.Expect(managertest.ConditionState(s, v1alpha1.ConditionRetired)).To(gomega.Equal("False "+assess.ReasonApproved), "%v", s.Conditions)
 	})
 	configPath := inMemory.Provider.Files.Config
 	config := regexp.MustCompile(`(retiredBefore\W+)1`).ReplaceAllString(kmstest.ReadFile(t, configPath), "${1}2")
@@ -136,7 +137,7 @@ func TestRetireFromManagementCluster(t *testing.T) {
 		kmstest.WaitForReady(t, n.Provider)
 		kmstest.AssertDecrypt(t, n.Provider, oldSeed, codes.NotFound)
 	}
-	f.waitForStatus(plan, func(g gomega.Gomega, s v1alpha1.KMSRotationPlanStatus) {
+	f.WaitForStatus(plan, func(g gomega.Gomega, s v1alpha1.KMSRotationPlanStatus) {
 		g.Expect(meta.IsStatusConditionTrue(s.Conditions, v1alpha1.ConditionMinimumSafe)).To(gomega.BeTrue(), "%v", s.Conditions)
 	})
 	for minimum, want := range map[string]int{"2": 0, "3": 4} {

@@ -23,6 +23,7 @@ import (
 	"github.com/baokms/baokms/internal/reporter"
 	"github.com/baokms/baokms/internal/testutil/logtest"
 	"github.com/baokms/baokms/test/framework"
+	"github.com/baokms/baokms/test/framework/managertest"
 	"github.com/baokms/baokms/test/framework/testenv"
 )
 
@@ -30,8 +31,8 @@ import (
 // They recover when the CRDs are upgraded.
 func TestOutdatedCRDs(t *testing.T) {
 	t.Parallel()
-	api := testenv.APIServer(t, framework.APIServerOptions{Etcd: env.etcd, Flags: []string{"--etcd-prefix=/older"}})
-	files := envtest.CRDInstallOptions{Paths: []string{filepath.Join(env.root, "config", "crd", "bases")}}
+	api := testenv.APIServer(t, framework.APIServerOptions{Etcd: managertest.Env.Etcd, Flags: []string{"--etcd-prefix=/older"}})
+	files := envtest.CRDInstallOptions{Paths: []string{filepath.Join(managertest.Env.Root, "config", "crd", "bases")}}
 	if err := envtest.ReadCRDFiles(&files); err != nil {
 		t.Fatal(err)
 	}
@@ -58,13 +59,13 @@ func TestOutdatedCRDs(t *testing.T) {
 		}
 	}
 	install(older)
-	c, err := client.NewWithWatch(api.RESTConfig(), client.Options{Scheme: env.scheme})
+	c, err := client.NewWithWatch(api.RESTConfig(), client.Options{Scheme: managertest.Env.Scheme})
 	if err != nil {
 		t.Fatal(err)
 	}
 	// Create a plan that uses the older schema.
-	old := newObject("KMSRotationPlan", "old",
-		fields{"spec": fields{"providerName": "p", "nodes": fields{"names": []any{"cp-1"}}, "settleTime": "0s"}})
+	old := managertest.NewObject("KMSRotationPlan", "old",
+		managertest.Fields{"spec": managertest.Fields{"providerName": "p", "nodes": managertest.Fields{"names": []any{"cp-1"}}, "settleTime": "0s"}})
 	if err := c.Create(t.Context(), old); err != nil {
 		t.Fatal(err)
 	}
@@ -105,14 +106,14 @@ func TestOutdatedCRDs(t *testing.T) {
 		g.Expect(code).To(gomega.Equal(want), body)
 	}
 	const remedy = "config/crd"
-	eventually(t, func(g gomega.Gomega) {
+	managertest.Eventually(t, func(g gomega.Gomega) {
 		g.Expect(r.Ready()).To(gomega.MatchError(gomega.MatchRegexp("outdated.*" + remedy)))
 		ready(g, http.StatusInternalServerError)
 		g.Expect(strings.Count(log.String(), "crds.outdated")).To(gomega.Equal(1))
 		g.Expect(log.String()).To(gomega.ContainSubstring(remedy))
 	})
 	install(current)
-	eventually(t, func(g gomega.Gomega) {
+	managertest.Eventually(t, func(g gomega.Gomega) {
 		g.Expect(r.Ready()).To(gomega.Succeed())
 		ready(g, http.StatusOK)
 		g.Expect(c.Get(t.Context(), client.ObjectKey{Name: "p.cp-1"}, &v1alpha1.KMSNodeReport{})).To(gomega.Succeed())
@@ -124,7 +125,7 @@ func TestOutdatedCRDs(t *testing.T) {
 	// Roll back only the CRDs.
 	install(older)
 	settle := 0
-	eventually(t, func(g gomega.Gomega) {
+	managertest.Eventually(t, func(g gomega.Gomega) {
 		settle++ // Status writes succeed until the API server loads the older schema.
 		change := fmt.Appendf(nil, `{"spec":{"settleTime":"%ds"}}`, settle)
 		g.Expect(c.Patch(t.Context(), old, client.RawPatch(types.MergePatchType, change))).To(gomega.Succeed())

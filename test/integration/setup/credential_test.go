@@ -15,29 +15,31 @@ import (
 
 	"github.com/baokms/baokms/internal/provider/cli/setup"
 	"github.com/baokms/baokms/internal/provider/config"
+	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/test/framework/kmstest"
+	"github.com/baokms/baokms/test/framework/setuptest"
 )
 
 // postFrom sends a request to OpenBao from the given source address, with the node's client
 // certificate if it has one. It returns the status code and, after a login, the new token.
-func (n *node) postFrom(t *testing.T, source, path, token string, fields map[string]string) (int, string) {
+func postFrom(t *testing.T, n *setuptest.Node, source, path, token string, fields map[string]string) (int, string) {
 	t.Helper()
-	tlsConfig := &tls.Config{RootCAs: x509.NewCertPool(), ServerName: n.openBao.ServerName()}
-	tlsConfig.RootCAs.AppendCertsFromPEM([]byte(kmstest.ReadFile(t, n.openBao.CAFile())))
-	if n.options.AuthMethod == config.MethodCert {
-		pair, err := tls.LoadX509KeyPair(filepath.Join(n.dir, "client.pem"), filepath.Join(n.dir, "client-key.pem"))
-		must(t, err)
+	tlsConfig := &tls.Config{RootCAs: x509.NewCertPool(), ServerName: n.OpenBao.ServerName()}
+	tlsConfig.RootCAs.AppendCertsFromPEM([]byte(kmstest.ReadFile(t, n.OpenBao.CAFile())))
+	if n.Options.AuthMethod == config.MethodCert {
+		pair, err := tls.LoadX509KeyPair(filepath.Join(n.Dir, "client.pem"), filepath.Join(n.Dir, "client-key.pem"))
+		must.Succeed(t, err)
 		tlsConfig.Certificates = []tls.Certificate{pair}
 	}
 	dialer := &net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(source)}}
 	transport := &http.Transport{TLSClientConfig: tlsConfig, DialContext: dialer.DialContext, DisableKeepAlives: true}
 	body, err := json.Marshal(fields)
-	must(t, err)
-	request, err := http.NewRequestWithContext(t.Context(), http.MethodPost, n.openBao.Address()+"/v1/"+path, bytes.NewReader(body))
-	must(t, err)
+	must.Succeed(t, err)
+	request, err := http.NewRequestWithContext(t.Context(), http.MethodPost, n.OpenBao.Address()+"/v1/"+path, bytes.NewReader(body))
+	must.Succeed(t, err)
 	request.Header.Set("X-Vault-Token", token)
 	response, err := transport.RoundTrip(request)
-	must(t, err)
+	must.Succeed(t, err)
 	defer response.Body.Close()
 	var result struct {
 		Errors []string
@@ -45,24 +47,24 @@ func (n *node) postFrom(t *testing.T, source, path, token string, fields map[str
 			Token string `json:"client_token"`
 		}
 	}
-	must(t, json.NewDecoder(response.Body).Decode(&result))
+	must.Succeed(t, json.NewDecoder(response.Body).Decode(&result))
 	t.Logf("%s from %s: %d %q", path, source, response.StatusCode, result.Errors)
 	return response.StatusCode, result.Auth.Token
 }
 
 // loginFrom logs in with the node's credential and returns the token, or "" if it is rejected.
-func (n *node) loginFrom(t *testing.T, source string) string {
+func loginFrom(t *testing.T, n *setuptest.Node, source string) string {
 	t.Helper()
-	read := func(name string) string { return strings.TrimSpace(kmstest.ReadFile(t, filepath.Join(n.dir, name))) }
-	role := n.options.ProviderName
+	read := func(name string) string { return strings.TrimSpace(kmstest.ReadFile(t, filepath.Join(n.Dir, name))) }
+	role := n.Options.ProviderName
 	fields := map[string]string{"name": role}
-	switch n.options.AuthMethod {
+	switch n.Options.AuthMethod {
 	case config.MethodJWT:
 		fields = map[string]string{"role": role, "jwt": read("jwt")}
 	case config.MethodAppRole:
 		fields = map[string]string{"role_id": role, "secret_id": read("secret-id")}
 	}
-	_, token := n.postFrom(t, source, "auth/"+n.options.AuthMethod+"-kms/login", "", fields)
+	_, token := postFrom(t, n, source, "auth/"+n.Options.AuthMethod+"-kms/login", "", fields)
 	return token
 }
 
@@ -74,33 +76,33 @@ func TestBoundCIDRs(t *testing.T) {
 	for _, method := range []string{config.MethodJWT, config.MethodCert, config.MethodAppRole} {
 		t.Run(method, func(t *testing.T) {
 			t.Parallel()
-			n := newNode(t, method)
-			n.writeCredentials(t)
-			unbound := n.openBaoScript(t)
-			n.runBaoScript(t, unbound)
-			if n.loginFrom(t, otherAddress) == "" {
+			n := setuptest.NewNode(t, method)
+			n.WriteCredentials(t)
+			unbound := n.OpenBaoScript(t)
+			n.RunBaoScript(t, unbound)
+			if loginFrom(t, n, otherAddress) == "" {
 				t.Fatal("an unbound role rejected the other address")
 			}
 
-			n.options.BoundCIDRs = []string{"192.0.2.0/28", nodeAddress}
-			n.options.Dir = filepath.Join(n.root, "bound")
-			_, err := setup.Init(n.options)
-			must(t, err)
-			n.runBaoScript(t, n.openBaoScript(t))
-			if n.loginFrom(t, otherAddress) != "" {
+			n.Options.BoundCIDRs = []string{"192.0.2.0/28", nodeAddress}
+			n.Options.Dir = filepath.Join(n.Root, "bound")
+			_, err := setup.Init(n.Options)
+			must.Succeed(t, err)
+			n.RunBaoScript(t, n.OpenBaoScript(t))
+			if loginFrom(t, n, otherAddress) != "" {
 				t.Error("the credential works from another address")
 			}
-			token, path := n.loginFrom(t, nodeAddress), n.options.TransitMount+"/encrypt/"+n.options.TransitKey
+			token, path := loginFrom(t, n, nodeAddress), n.Options.TransitMount+"/encrypt/"+n.Options.TransitKey
 			for source, want := range map[string]int{nodeAddress: http.StatusOK, otherAddress: http.StatusForbidden} {
-				if got, _ := n.postFrom(t, source, path, token, map[string]string{"plaintext": "c2VlZA=="}); got != want {
+				if got, _ := postFrom(t, n, source, path, token, map[string]string{"plaintext": "c2VlZA=="}); got != want {
 					t.Errorf("encrypt from %s returned %d, want %d", source, got, want)
 				}
 			}
-			n.installFiles(t)
-			n.assertDoctorPasses(t, skippedBeforeStart)
+			n.InstallFiles(t)
+			n.AssertDoctorPasses(t, setuptest.SkippedBeforeStart)
 
-			n.runBaoScript(t, unbound)
-			if n.loginFrom(t, otherAddress) != "" {
+			n.RunBaoScript(t, unbound)
+			if loginFrom(t, n, otherAddress) != "" {
 				t.Error("a script without --bound-cidrs removed the binding")
 			}
 		})
@@ -110,40 +112,40 @@ func TestBoundCIDRs(t *testing.T) {
 // TestSecondProviderReplacesJWTIssuer migrates after the issuer's signing key was stolen.
 func TestSecondProviderReplacesJWTIssuer(t *testing.T) {
 	t.Parallel()
-	old := newNode(t, config.MethodJWT)
-	old.writeCredentials(t)
-	old.runBaoScript(t, old.openBaoScript(t))
+	old := setuptest.NewNode(t, config.MethodJWT)
+	old.WriteCredentials(t)
+	old.RunBaoScript(t, old.OpenBaoScript(t))
 
 	next := *old
-	next.options.TransitKey, next.options.ProviderName = "new-key", "new-provider"
-	next.options.MigrateFrom = filepath.Join(old.dir, "encryption-config-final.yaml")
-	next.runInit(t, "new-key")
-	unrelatedKey := kmstest.ReadFile(t, old.ca.CertFile())
-	must(t, os.WriteFile(filepath.Join(next.dir, "issuer.pem"), []byte(unrelatedKey), 0o600))
-	next.runBaoScript(t, next.openBaoScript(t))
+	next.Options.TransitKey, next.Options.ProviderName = "new-key", "new-provider"
+	next.Options.MigrateFrom = filepath.Join(old.Dir, "encryption-config-final.yaml")
+	next.RunInit(t, "new-key")
+	unrelatedKey := kmstest.ReadFile(t, old.CA.CertFile())
+	must.Succeed(t, os.WriteFile(filepath.Join(next.Dir, "issuer.pem"), []byte(unrelatedKey), 0o600))
+	next.RunBaoScript(t, next.OpenBaoScript(t))
 
-	stolen := map[string]string{"role": "new-provider", "jwt": strings.TrimSpace(kmstest.ReadFile(t, filepath.Join(old.dir, "jwt")))}
+	stolen := map[string]string{"role": "new-provider", "jwt": strings.TrimSpace(kmstest.ReadFile(t, filepath.Join(old.Dir, "jwt")))}
 	for _, mount := range []string{"auth/jwt-kms", "auth/jwt-kms-2"} {
-		if code, _ := next.postFrom(t, "127.0.0.1", mount+"/login", "", stolen); code != http.StatusBadRequest {
+		if code, _ := postFrom(t, &next, "127.0.0.1", mount+"/login", "", stolen); code != http.StatusBadRequest {
 			t.Errorf("login to the new role at %s with the old issuer's JWT returned %d, want 400", mount, code)
 		}
 	}
-	if old.loginFrom(t, "127.0.0.1") == "" {
+	if loginFrom(t, old, "127.0.0.1") == "" {
 		t.Error("the old provider can no longer log in")
 	}
 }
 
 func TestKubeletCertificateName(t *testing.T) {
 	t.Parallel()
-	n := newNode(t, config.MethodCert)
-	n.options.CertCommonName, n.options.Dir = "system:node:cp-1", filepath.Join(n.root, "kubelet")
-	if _, err := setup.Init(n.options); err == nil || !strings.Contains(err.Error(), "bootstrap token") {
+	n := setuptest.NewNode(t, config.MethodCert)
+	n.Options.CertCommonName, n.Options.Dir = "system:node:cp-1", filepath.Join(n.Root, "kubelet")
+	if _, err := setup.Init(n.Options); err == nil || !strings.Contains(err.Error(), "bootstrap token") {
 		t.Errorf("Init() = %v, want the kubelet's name to be rejected", err)
 	}
-	n.writeCredentials(t)
-	n.installFiles(t)
-	out, _ := exec.CommandContext(t.Context(), n.binary, "doctor", "--output=json",
-		"--config", n.relocatePaths("/etc/openbao-kms/config.yaml")).CombinedOutput()
+	n.WriteCredentials(t)
+	n.InstallFiles(t)
+	out, _ := exec.CommandContext(t.Context(), n.Binary, "doctor", "--output=json",
+		"--config", n.RelocatePaths("/etc/openbao-kms/config.yaml")).CombinedOutput()
 	if !strings.Contains(string(out), "kubelet_certificate") {
 		t.Errorf("doctor does not report kubelet_certificate:\n%s", out)
 	}

@@ -6,8 +6,10 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/internal/testutil/poll"
 	"github.com/baokms/baokms/test/framework"
+	"github.com/baokms/baokms/test/framework/setuptest"
 	"github.com/baokms/baokms/test/framework/testenv"
 )
 
@@ -22,10 +24,10 @@ func TestGeneratedPlansAreValid(t *testing.T) {
 		}
 		return nil
 	}
-	must(t, create("-f", "../../../config/crd/bases/kms.baokms.io_kmsrotationplans.yaml"))
+	must.Succeed(t, create("-f", "../../../config/crd/bases/kms.baokms.io_kmsrotationplans.yaml"))
 	for _, variant := range []string{"systemd-jwt", "systemd-approle-all"} {
 		poll.UntilSuccess(t, "the API server to accept the plan of "+variant, func() error {
-			return create("--dry-run=server", "-f", filepath.Join(initTestdata, variant, "plan.yaml"))
+			return create("--dry-run=server", "-f", filepath.Join(setuptest.InitTestdata, variant, "plan.yaml"))
 		})
 	}
 }

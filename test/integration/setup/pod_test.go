@@ -13,8 +13,10 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/baokms/baokms/internal/provider/cli/setup"
+	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/internal/testutil/poll"
 	"github.com/baokms/baokms/test/framework"
+	"github.com/baokms/baokms/test/framework/setuptest"
 	"github.com/baokms/baokms/test/framework/testenv"
 )
 
@@ -23,12 +25,12 @@ func generatePod(t *testing.T, change func(*setup.Options)) *corev1.Pod {
 	t.Helper()
 	o := setup.Defaults()
 	o.Dir, o.For, o.Image = filepath.Join(testenv.Dir(t), "generated"), setup.StaticPod, "registry.example.net/bao-kms-provider:v1.2.3"
-	o.Name, o.Address, o.CA, o.AuthMethod = "workload-a", "https://openbao.example.net:8200", initTestdata+"ca.pem", "jwt"
+	o.Name, o.Address, o.CA, o.AuthMethod = "workload-a", "https://openbao.example.net:8200", setuptest.InitTestdata+"ca.pem", "jwt"
 	o.JWTIssuer, o.JWTAudience, o.JWTSubject = "i", "a", "s"
 	change(&o)
 	_, err := setup.Init(o)
-	must(t, err)
-	extractBundle(t, filepath.Join(o.Dir, "control-plane.tar"), o.Dir)
+	must.Succeed(t, err)
+	setuptest.ExtractBundle(t, filepath.Join(o.Dir, "control-plane.tar"), o.Dir)
 	pod := new(corev1.Pod)
 	if o.For == setup.Talos {
 		patch := struct {
@@ -37,13 +39,13 @@ func generatePod(t *testing.T, change func(*setup.Options)) *corev1.Pod {
 			Pod  *corev1.Pod
 		}{Pod: pod}
 		raw, err := os.ReadFile(filepath.Join(o.Dir, "talos-provider.yaml"))
-		must(t, err)
-		must(t, yaml.UnmarshalStrict(raw, &patch))
+		must.Succeed(t, err)
+		must.Succeed(t, yaml.UnmarshalStrict(raw, &patch))
 		return pod
 	}
 	raw, err := os.ReadFile(filepath.Join(o.Dir, "bao-kms-provider.yaml"))
-	must(t, err)
-	must(t, yaml.UnmarshalStrict(raw, pod))
+	must.Succeed(t, err)
+	must.Succeed(t, yaml.UnmarshalStrict(raw, pod))
 	return pod
 }
 

@@ -9,7 +9,9 @@ import (
 
 	"github.com/baokms/baokms/internal/provider/cli/setup"
 	"github.com/baokms/baokms/internal/provider/config"
+	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/internal/testutil/prereq"
+	"github.com/baokms/baokms/test/framework/setuptest"
 )
 
 // TestRancherScriptAsRoot runs the install.sh of k3s and RKE2 bundles in private mount and PID
@@ -20,23 +22,23 @@ func TestRancherScriptAsRoot(t *testing.T) {
 		prereq.Missing(t, "systemd-sysusers is not in PATH")
 	}
 	t.Parallel()
-	n := newNode(t, config.MethodCert)
-	n.options.CertCommonName = ""
-	existing, err := filepath.Abs(initTestdata + "migrate/in-use.yaml")
-	must(t, err)
+	n := setuptest.NewNode(t, config.MethodCert)
+	n.Options.CertCommonName = ""
+	existing, err := filepath.Abs(setuptest.InitTestdata + "migrate/in-use.yaml")
+	must.Succeed(t, err)
 	scenarios, err := filepath.Abs("testdata/rancher.sh")
-	must(t, err)
+	must.Succeed(t, err)
 	for _, c := range []struct{ scenario, platform, migrateFrom string }{
 		{"new_server", setup.RKE2, ""},
 		{"unencrypted_server", setup.K3s, ""},
 		{"encrypted_server", setup.RKE2, existing},
 	} {
 		t.Run(c.scenario, func(t *testing.T) {
-			n.options.For, n.options.MigrateFrom, n.options.AuthRole = c.platform, c.migrateFrom, c.scenario
-			n.runInit(t, c.scenario)
-			n.runBaoScript(t, "sh openbao.sh")
+			n.Options.For, n.Options.MigrateFrom, n.Options.AuthRole = c.platform, c.migrateFrom, c.scenario
+			n.RunInit(t, c.scenario)
+			n.RunBaoScript(t, "sh openbao.sh")
 			cmd := exec.CommandContext(t.Context(), "unshare", "--mount", "--pid", "--kill-child", "--mount-proc", "bash", scenarios, c.scenario)
-			cmd.Dir, cmd.Env = n.dir, append(os.Environ(), "PROVIDER="+n.binary, "PLATFORM="+c.platform, "EXISTING="+existing)
+			cmd.Dir, cmd.Env = n.Dir, append(os.Environ(), "PROVIDER="+n.Binary, "PLATFORM="+c.platform, "EXISTING="+existing)
 			if out, err := cmd.CombinedOutput(); err != nil || !strings.HasSuffix(string(out), "passed\n") {
 				t.Fatalf("%v:\n%s", err, out)
 			}

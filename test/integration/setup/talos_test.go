@@ -13,15 +13,17 @@ import (
 
 	"github.com/baokms/baokms/internal/provider/cli/setup"
 	"github.com/baokms/baokms/internal/provider/config"
+	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/internal/testutil/poll"
 	"github.com/baokms/baokms/internal/testutil/prereq"
 	"github.com/baokms/baokms/test/framework"
+	"github.com/baokms/baokms/test/framework/setuptest"
 	"github.com/baokms/baokms/test/framework/testenv"
 )
 
 func selectTalos(o *setup.Options) {
 	o.For, o.Image = setup.Talos, "localhost/bao-kms-provider:test"
-	o.MigrateFrom, o.TalosConfig = initTestdata+"migrate/talos.yaml", initTestdata+"talos-controlplane.yaml"
+	o.MigrateFrom, o.TalosConfig = setuptest.InitTestdata+"migrate/talos.yaml", setuptest.InitTestdata+"talos-controlplane.yaml"
 }
 
 // TestTalosAsRoot runs the provider with the privileges of its Talos static pod: root without
@@ -30,43 +32,43 @@ func selectTalos(o *setup.Options) {
 func TestTalosAsRoot(t *testing.T) {
 	prereq.RequireRoot(t, "run processes as other users")
 	t.Parallel()
-	n := newNode(t, config.MethodAppRole)
-	selectTalos(&n.options)
-	n.runInit(t, "talos")
-	n.runBaoScript(t, "sh openbao.sh")
-	n.runInit(t, "talos") // adds the SecretID to the bundle
+	n := setuptest.NewNode(t, config.MethodAppRole)
+	selectTalos(&n.Options)
+	n.RunInit(t, "talos")
+	n.RunBaoScript(t, "sh openbao.sh")
+	n.RunInit(t, "talos") // adds the SecretID to the bundle
 
-	must(t, os.Chmod(n.root, 0o711))
+	must.Succeed(t, os.Chmod(n.Root, 0o711))
 	for _, dir := range []string{"/etc/openbao-kms", "/run/openbao-kms", "/run/openbao-kms-report"} {
-		must(t, os.Mkdir(n.relocatePaths(dir), 0o755))
+		must.Succeed(t, os.Mkdir(n.RelocatePaths(dir), 0o755))
 	}
 	for _, name := range []string{"config.yaml", "ca.pem", "secret-id"} {
-		raw, err := os.ReadFile(filepath.Join(n.dir, name))
-		must(t, err)
-		text := strings.Replace(n.relocatePaths(string(raw)), "\nserver:\n",
-			"\nserver:\n  socketPath: "+n.relocatePaths("/run/openbao-kms/kms.sock")+"\n", 1)
-		must(t, os.WriteFile(n.relocatePaths("/etc/openbao-kms/"+name), []byte(text), 0o640))
+		raw, err := os.ReadFile(filepath.Join(n.Dir, name))
+		must.Succeed(t, err)
+		text := strings.Replace(n.RelocatePaths(string(raw)), "\nserver:\n",
+			"\nserver:\n  socketPath: "+n.RelocatePaths("/run/openbao-kms/kms.sock")+"\n", 1)
+		must.Succeed(t, os.WriteFile(n.RelocatePaths("/etc/openbao-kms/"+name), []byte(text), 0o640))
 	}
-	raw, err := os.ReadFile(n.binary)
-	must(t, err)
-	binary := filepath.Join(n.root, "bao-kms-provider") // a path that other users can access
-	must(t, os.WriteFile(binary, raw, 0o755))
+	raw, err := os.ReadFile(n.Binary)
+	must.Succeed(t, err)
+	binary := filepath.Join(n.Root, "bao-kms-provider") // a path that other users can access
+	must.Succeed(t, os.WriteFile(binary, raw, 0o755))
 
 	s := generatePod(t, selectTalos).Spec.SecurityContext
-	n.binary = filepath.Join(n.root, "pod")
+	n.Binary = filepath.Join(n.Root, "pod")
 	const script = `#!/bin/sh
 exec setpriv --reuid %d --regid %d --groups %s --bounding-set=-all --inh-caps=-all --no-new-privs %s "$@"
 `
 	groups := strings.Trim(strings.ReplaceAll(fmt.Sprint(s.SupplementalGroups), " ", ","), "[]")
-	must(t, os.WriteFile(n.binary, fmt.Appendf(nil, script, *s.RunAsUser, *s.RunAsGroup, groups, binary), 0o755))
-	n.startProvider(t)
+	must.Succeed(t, os.WriteFile(n.Binary, fmt.Appendf(nil, script, *s.RunAsUser, *s.RunAsGroup, groups, binary), 0o755))
+	n.StartProvider(t)
 
 	// Convert the last machine configuration patch to the file that Talos would write.
-	raw, err = os.ReadFile(filepath.Join(n.dir, "encryption-config.yaml"))
-	must(t, err)
-	_, last, _ := strings.Cut(n.relocatePaths(string(raw)), "\nconfig:\n")
-	encryption := filepath.Join(n.root, "encryptionconfig.yaml")
-	must(t, os.WriteFile(encryption, []byte("apiVersion: v1\nkind: EncryptionConfig\n"+strings.TrimPrefix(last, "  ")), 0o600))
+	raw, err = os.ReadFile(filepath.Join(n.Dir, "encryption-config.yaml"))
+	must.Succeed(t, err)
+	_, last, _ := strings.Cut(n.RelocatePaths(string(raw)), "\nconfig:\n")
+	encryption := filepath.Join(n.Root, "encryptionconfig.yaml")
+	must.Succeed(t, os.WriteFile(encryption, []byte("apiVersion: v1\nkind: EncryptionConfig\n"+strings.TrimPrefix(last, "  ")), 0o600))
 	api := testenv.APIServer(t, framework.APIServerOptions{EncryptionConfig: encryption})
 	poll.Eventually(t, func() (string, error) {
 		_, ready, err := api.Check(t.Context(), "/readyz?verbose")
@@ -74,7 +76,7 @@ exec setpriv --reuid %d --regid %d --groups %s --bounding-set=-all --inh-caps=-a
 	}).Should(gomega.ContainSubstring("[+]kms-provider"))
 
 	probe := func(user uint32) error {
-		cmd := exec.CommandContext(t.Context(), binary, "probe", "--socket", n.relocatePaths("/run/openbao-kms/kms.sock"))
+		cmd := exec.CommandContext(t.Context(), binary, "probe", "--socket", n.RelocatePaths("/run/openbao-kms/kms.sock"))
 		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: user, Gid: user}}
 		if out, err := cmd.CombinedOutput(); err != nil {
 			return fmt.Errorf("%w: %s", err, out)

@@ -1,0 +1,120 @@
+package nodetest
+
+import (
+	"embed"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/baokms/baokms/test/framework"
+	"github.com/baokms/baokms/test/framework/node"
+)
+
+//go:embed testdata
+var testdata embed.FS
+
+// AdminEnv is a script prefix that authenticates the bao CLI as an administrator.
+const AdminEnv = "export BAO_ADDR=https://" + node.Address + ":8200 BAO_CACERT=ca.pem BAO_TOKEN=$(< token)\n"
+
+// CopyInstallFiles copies dir to installDir on the node, adding OpenBao and its certificates, the
+// project's binaries and a release.
+func CopyInstallFiles(t *testing.T, n *node.Node, dir string) {
+	t.Helper()
+	servers, err := framework.FindBinaries()
+	if err != nil {
+		t.Fatal(err)
+	}
+	ca, err := framework.NewCA(t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	server, err := ca.Issue("server", framework.CertRequest{Hosts: []string{node.Address, "openbao.example.net"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, source := range map[string]string{
+		"ca.pem": ca.CertFile(), "openbao.pem": server.CertFile, "openbao-key.pem": server.KeyFile,
+		"bao-kms-provider": filepath.Join(n.BinDir, "bao-kms-provider"),
+		"bao-kms-manager":  filepath.Join(n.BinDir, "bao-kms-manager"),
+		"bao":              servers.OpenBao,
+	} {
+		content, err := os.ReadFile(source)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := os.WriteFile(filepath.Join(dir, name), content, 0o755); err != nil {
+			t.Fatal(err)
+		}
+	}
+	release, err := buildRelease()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := errors.Join(os.CopyFS(n.Path(node.InstallDir), os.DirFS(dir)), os.CopyFS(n.Path(node.InstallDir+"/release"), os.DirFS(release))); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// buildRelease packages the binaries once for all tests and returns the release directory.
+var buildRelease = sync.OnceValues(func() (string, error) {
+	paths, err := framework.FindBinaries()
+	if err != nil {
+		return "", err
+	}
+	binDir, distDir := filepath.Join(sharedDir, "bin"), filepath.Join(sharedDir, "dist")
+	if err := os.Mkdir(binDir, 0o755); err != nil {
+		return "", err
+	}
+	if err := os.Symlink(filepath.Join(paths.Root, "bin"), filepath.Join(binDir, runtime.GOARCH)); err != nil {
+		return "", err
+	}
+	cmd := exec.Command("go", "run", ".", "-version", "v1.0.0", "-date", "2026-01-02T03:04:05Z", "-bin-dir", binDir, "-output-dir", distDir)
+	cmd.Dir = filepath.Join(paths.Root, "hack", "release")
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return "", fmt.Errorf("building the release: %w\n%s", err, out)
+	}
+	return distDir, nil
+})
+
+// RunScript runs a script in installDir and logs its duration and output.
+func RunScript(t *testing.T, n *node.Node, name, script string) string {
+	t.Helper()
+	start := time.Now()
+	out := n.Run(t, "cd "+node.InstallDir+"\n"+skipDelays+script)
+	t.Logf("%s, %.1f s:\n%s", name, time.Since(start).Seconds(), out)
+	return out
+}
+
+// skipDelays defines shell wrappers that speed up the documented commands. The kubeadm wrapper
+// kills the old API server instead of waiting for its 30-second grace period. The manager wrapper
+// rewrites without waiting for the plan's settle time, because the API server already uses the new
+// key.
+const skipDelays = `
+kubeadm() {
+	if [ "$1" = upgrade ]; then
+		touch started
+		( until [ /etc/kubernetes/manifests/kube-apiserver.yaml -nt started ]; do sleep 0.1; done; sleep 2; pkill -KILL kube-apiserver ) &
+	fi
+	command kubeadm "$@"
+}
+bao-kms-manager() {
+	if [ "$1" = rewrite ]; then set -- "$@" --ignore-plans; fi
+	command bao-kms-manager "$@"
+}
+`
+
+// RunTestdataScript runs a script from testdata/ in installDir.
+func RunTestdataScript(t *testing.T, n *node.Node, script string) {
+	t.Helper()
+	content, err := testdata.ReadFile("testdata/" + script + ".sh")
+	if err != nil {
+		t.Fatal(err)
+	}
+	RunScript(t, n, script, string(content))
+}

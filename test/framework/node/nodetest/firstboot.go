@@ -1,0 +1,49 @@
+package nodetest
+
+import (
+	"strings"
+	"testing"
+)
+
+// RunFirstBoot prepares each host before `kubeadm init` or `kubeadm join`, and searches all
+// of etcd's files for plaintext. The bootstrap token is the first Secret that a cluster stores.
+func RunFirstBoot(t *testing.T, hosts int) {
+	RequireRoot(t)
+	c := newCluster(t, hosts)
+	c.run(c.readGuide(quickStart, "extract", "init", "configure-openbao", "copy-binaries"))
+	for i, h := range c.hosts {
+		c.run("scp workload-a/" + h.name + ".tar " + h.name + ":")
+		prepare := strings.ReplaceAll(c.readGuide(kubeadmGuide, "prepare-node"), "cp-1", h.name)
+		c.run("ssh " + h.name + " sudo " + prepare)
+		if i > 0 {
+			c.join(h)
+			continue
+		}
+		h.writeKubeadmConfig(t, "")
+		h.Run(t, "cd /home/admin\n"+strings.TrimSpace(c.readGuide(kubeadmGuide, "kubeadm-init"))+ignoreHostChecks)
+	}
+
+	tokens := strings.Fields(c.hosts[0].Run(t, `kubectl --namespace kube-system get secrets \
+		--field-selector type=bootstrap.kubernetes.io/token \
+		-o go-template='{{range .items}}{{index .data "token-secret" | base64decode}} {{end}}'`))
+	if len(tokens) == 0 {
+		t.Fatal("kubeadm created no bootstrap token")
+	}
+	for _, h := range c.hosts {
+		h.createSecret(t, h.name)
+		AssertEncryptedAndReadable(t, h.Node, "cp-1", h.name)
+	}
+	// A later ConfigMap shows that the search finds plaintext and that etcd has written the Secrets.
+	const control = "planted-configmap-value"
+	c.hosts[0].Run(t, "kubectl create configmap control --from-literal=word="+control)
+	for _, h := range c.hosts {
+		h.waitForBytes(t, etcdDatabase, control)
+		h.waitForBytes(t, etcdWAL, control)
+		for _, secret := range append(tokens, canary) {
+			if h.hasBytes(t, "/var/lib/etcd", secret) {
+				t.Errorf("etcd's data directory on %s contains %q", h.name, secret)
+			}
+		}
+		AssertContains(t, c.run("ssh "+h.name+" sudo kubectl baokms install"), "Encryption verdict: pass")
+	}
+}

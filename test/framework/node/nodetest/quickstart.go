@@ -1,0 +1,185 @@
+package nodetest
+
+import (
+	"encoding/json"
+	"fmt"
+	"strings"
+	"testing"
+)
+
+const (
+	quickStart   = "quick-start.md"
+	kubeadmGuide = "install/kubeadm.md"
+
+	// maxCommands is the length of the quick start for three nodes.
+	maxCommands = 15
+
+	// existingSettings must survive the installation, an upgrade and the rollback.
+	existingSettings = `apiServer:
+  extraArgs: [{name: event-ttl, value: 2h}]
+  extraVolumes: [{name: site, hostPath: /opt/conf, mountPath: /site, readOnly: true}]
+`
+)
+
+// RunQuickStart runs the commands of docs/quick-start.md over SSH, with only the release
+// files, while a client reads and writes Secrets. The cluster is then upgraded, restarted and
+// rolled back.
+func RunQuickStart(t *testing.T, hosts int) {
+	RequireRoot(t)
+	c := newCluster(t, hosts)
+	c.createControlPlane(existingSettings)
+	c.hosts[0].createSecret(t, "before")
+	c.installClient()
+	for _, h := range c.hosts {
+		h.waitForBytes(t, etcdDatabase, canary)
+	}
+
+	c.runWithClient(c.followQuickStart)
+	c.assertEncrypted("installed")
+
+	c.runWithClient(c.upgrade)
+	c.assertEncrypted("upgraded")
+
+	c.powerCycle()
+	c.assertEncrypted("restarted")
+
+	c.runWithClient(c.rollBack)
+	c.workstation.Run(t, "kill -KILL $(pidof bao)")
+	c.powerCycle()
+	c.workstation.Run(t, c.clientCommand("verify"))
+	c.assertSettings(false)
+}
+
+func (c *cluster) followQuickStart() {
+	count := 0
+	runCommands := func(commands string) {
+		for command := range strings.Lines(commands) {
+			count++
+			c.run(command)
+		}
+	}
+	runCommands(c.readGuide(quickStart, "extract", "init", "configure-openbao", "copy-binaries"))
+	first, others, _ := strings.Cut(c.readGuide(quickStart, "stage-1"), "\n")
+	if len(c.hosts) == 1 {
+		runCommands(first + " --yes")
+		return
+	}
+	runCommands(first)
+	c.assertInstallerWaitsFor("cp-2")
+	runCommands(others)
+	c.testUnreachablePeer()
+	runCommands(c.readGuide(quickStart, "stage-2", "stage-3"))
+	if count > maxCommands {
+		c.t.Errorf("the quick start has %d commands, want at most %d", count, maxCommands)
+	}
+}
+
+// testUnreachablePeer blocks the connections from cp-1 to the API server of cp-3.
+func (c *cluster) testUnreachablePeer() {
+	rule := "to " + c.hosts[2].address + " ipproto tcp dport 6443 unreachable"
+	c.hosts[0].Run(c.t, "ip rule add "+rule)
+	c.assertInstallerWaitsFor("cp-3")
+	c.hosts[0].Run(c.t, "ip rule delete "+rule)
+}
+
+// assertInstallerWaitsFor checks that the installer on cp-1 fails, names the peer, and leaves the
+// API server unchanged.
+func (c *cluster) assertInstallerWaitsFor(peer string) {
+	c.t.Helper()
+	const describe = "pidof kube-apiserver; sha256sum /etc/kubernetes/{manifests,openbao-kms}/*"
+	before := c.hosts[0].Run(c.t, describe)
+	AssertContains(c.t, c.run("! ssh cp-1 sudo kubectl baokms install"), peer)
+	if after := c.hosts[0].Run(c.t, describe); after != before {
+		c.t.Fatalf("the installer changed cp-1 from\n%sto\n%s", before, after)
+	}
+}
+
+func (c *cluster) rollBack() {
+	rounds := 3
+	if len(c.hosts) == 1 {
+		rounds = 1
+	}
+	for range rounds {
+		for _, h := range c.hosts {
+			c.run("ssh " + h.name + " sudo " + c.readGuide(kubeadmGuide, "rollback"))
+		}
+	}
+}
+
+// assertEncrypted writes a Secret through each API server, and checks that all data is readable and
+// that no etcd database contains plaintext.
+func (c *cluster) assertEncrypted(step string) {
+	c.t.Helper()
+	for _, h := range c.hosts {
+		name := step + "-" + h.name
+		h.createSecret(c.t, name)
+		AssertEncryptedAndReadable(c.t, h.Node, "before", name)
+		h.assertNoPlaintext(c.t, etcdDatabase)
+	}
+	c.workstation.Run(c.t, c.clientCommand("verify"))
+	c.assertSettings(true)
+}
+
+// assertSettings checks the API server settings in kubeadm's ConfigMap and in each manifest.
+func (c *cluster) assertSettings(wantEncryption bool) {
+	c.t.Helper()
+	documents := []string{c.hosts[0].Run(c.t, "kubectl --namespace kube-system get configmap kubeadm-config -o jsonpath={.data}")}
+	for _, h := range c.hosts {
+		documents = append(documents, h.Run(c.t, "cat /etc/kubernetes/manifests/kube-apiserver.yaml"))
+	}
+	for _, document := range documents {
+		AssertContains(c.t, document, "event-ttl", "/site")
+		for _, setting := range []string{"encryption-provider-config", "/run/openbao-kms"} {
+			if got := strings.Contains(document, setting); got != wantEncryption {
+				c.t.Errorf("%s is present = %t, want %t:\n%s", setting, got, wantEncryption, document)
+			}
+		}
+	}
+}
+
+// installClient copies testdata/client.py and its credentials to the workstation.
+func (c *cluster) installClient() {
+	c.t.Helper()
+	script, err := testdata.ReadFile("testdata/client.py")
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	writeNodeFile(c.t, c.workstation, "/tmp/client.py", string(script))
+	c.workstation.Run(c.t, `cd /tmp
+		ssh cp-1 sudo cat /etc/kubernetes/pki/ca.crt > ca.crt
+		ssh cp-1 sudo cat /etc/kubernetes/admin.conf | sed -n 's/.*client-.*-data: //p' | base64 -d > client.pem`)
+}
+
+func (c *cluster) clientCommand(mode string) string {
+	command := fmt.Sprintf("cd /tmp; python3 client.py %s %s", mode, canary)
+	for _, h := range c.hosts {
+		command += " " + h.name
+	}
+	return command
+}
+
+// runWithClient runs an operation under client traffic. With several hosts, some API server must
+// accept writes at all times.
+func (c *cluster) runWithClient(operation func()) {
+	c.t.Helper()
+	var output strings.Builder
+	c.workstation.Run(c.t, "rm -f /tmp/stop")
+	client := c.workstation.Command(c.t.Context(), "sh", "-c", c.clientCommand("run"))
+	client.Stdout, client.Stderr = &output, &output
+	if err := client.Start(); err != nil {
+		c.t.Fatal(err)
+	}
+	operation()
+	c.workstation.Run(c.t, "touch /tmp/stop")
+	if err := client.Wait(); err != nil {
+		c.t.Fatalf("the client failed: %v\n%s", err, &output)
+	}
+	var counts struct{ Writes, Reads, Outages int }
+	if err := json.Unmarshal([]byte(output.String()), &counts); err != nil {
+		c.t.Fatal(err)
+	}
+	c.t.Logf("client: %+v", counts)
+	if len(c.hosts) > 1 && counts.Outages > 0 {
+		c.t.Errorf("client: %+v, want no outage", counts)
+	}
+}
