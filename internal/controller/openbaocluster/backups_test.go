@@ -82,7 +82,7 @@ func (f *backupFixture) must(err error) {
 
 func (f *backupFixture) reconcile() {
 	f.t.Helper()
-	f.must(f.reconcileBackups(f.t.Context()))
+	f.must(f.backups().reconcile(f.t.Context()))
 }
 
 func (f *backupFixture) setKeyVersion(version int64, created string) snapshot.KeyVersion {
@@ -137,7 +137,7 @@ func (f *backupFixture) backUp(version snapshot.KeyVersion) {
 
 func (f *backupFixture) expectVersions(latest, backedUp int64) {
 	f.t.Helper()
-	if key := f.findKeyStatus(v1alpha1.KMSKey{MountPath: "transit", KeyName: "a"}); key.LatestVersion != latest || key.BackedUpVersion != backedUp {
+	if key := f.backups().findKeyStatus(v1alpha1.KMSKey{MountPath: "transit", KeyName: "a"}); key.LatestVersion != latest || key.BackedUpVersion != backedUp {
 		f.t.Errorf("key status = %+v, want latest version %d and backed-up version %d", key, latest, backedUp)
 	}
 }

@@ -57,21 +57,21 @@ func readCABackup(ctx context.Context, node *api.Client) (caBackup, error) {
 
 // reconcileCABackup copies a valid managed CA to OpenBao, or recovers the CA of a cluster that started
 // from existing volumes. It returns when the copy last changed, or the zero time if that is unknown.
-func (rc *reconciliation) reconcileCABackup(ctx context.Context, leader *api.Client) (time.Time, error) {
-	c := rc.cluster
+func (r *backupReconciler) reconcileCABackup(ctx context.Context, leader *api.Client) (time.Time, error) {
+	c := r.cluster
 	if c.Spec.TLS.Mode == v1alpha1.TLSSecret || findCondition(c.Status.Conditions, v1alpha1.ConditionTLSReady).Status != metav1.ConditionTrue {
 		return time.Time{}, nil
 	}
-	secret, err := rc.getSecretOrEmpty(ctx, render.CASecretName(c))
+	secret, err := r.getSecretOrEmpty(ctx, render.CASecretName(c))
 	if err != nil || len(secret.Data) == 0 {
 		return time.Time{}, err
 	}
 	backup, err := readCABackup(ctx, leader)
 	if err == nil && !maps.EqualFunc(backup.Secret, secret.Data, bytes.Equal) {
-		if len(backup.Secret) > 0 && rc.isProvisionalCA(secret) {
-			return backup.SavedAt, rc.recoverCA(ctx, backup, c.Status.ClusterID)
+		if len(backup.Secret) > 0 && r.isProvisionalCA(secret) {
+			return backup.SavedAt, r.recoverCA(ctx, backup, c.Status.ClusterID)
 		}
-		backup, err = writeCABackup(ctx, leader, caBackup{Secret: secret.Data, SavedAt: rc.now().UTC().Truncate(time.Second)})
+		backup, err = writeCABackup(ctx, leader, caBackup{Secret: secret.Data, SavedAt: r.now().UTC().Truncate(time.Second)})
 	}
 	switch {
 	case isPermanentError(err):
@@ -81,16 +81,16 @@ func (rc *reconciliation) reconcileCABackup(ctx context.Context, leader *api.Cli
 		log.FromContext(ctx).Error(err, "Cannot back up the TLS CA")
 		return time.Time{}, nil
 	case secret.Annotations[annotationCAClusterID] != c.Status.ClusterID:
-		err = rc.writer.Annotate(ctx, secret, annotationCAClusterID, c.Status.ClusterID)
+		err = r.writer.Annotate(ctx, secret, annotationCAClusterID, c.Status.ClusterID)
 	}
 	return backup.SavedAt, err
 }
 
 // isProvisionalCA reports whether the CA was generated only to start the pods. A Secret that is
 // created after initialization is a deliberate replacement.
-func (rc *reconciliation) isProvisionalCA(secret *corev1.Secret) bool {
-	initializedAt := findCondition(rc.cluster.Status.Conditions, v1alpha1.ConditionInitialized).LastTransitionTime
-	return secret.Annotations[annotationCAClusterID] != rc.cluster.Status.ClusterID && !secret.CreationTimestamp.After(initializedAt.Time)
+func (r *backupReconciler) isProvisionalCA(secret *corev1.Secret) bool {
+	initializedAt := findCondition(r.cluster.Status.Conditions, v1alpha1.ConditionInitialized).LastTransitionTime
+	return secret.Annotations[annotationCAClusterID] != r.cluster.Status.ClusterID && !secret.CreationTimestamp.After(initializedAt.Time)
 }
 
 func writeCABackup(ctx context.Context, leader *api.Client, backup caBackup) (caBackup, error) {

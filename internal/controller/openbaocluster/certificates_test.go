@@ -165,7 +165,7 @@ func TestSwitchTLSSecret(t *testing.T) {
 				}
 			}
 			schedule := &batchv1.CronJob{}
-			if err := errors.Join(rc.reconcileSnapshots(t.Context()),
+			if err := errors.Join(rc.backups().reconcileSnapshots(t.Context()),
 				rc.client.Get(t.Context(), objectKey("keys", "bao-snapshot"), schedule)); err != nil {
 				t.Fatal(err)
 			}

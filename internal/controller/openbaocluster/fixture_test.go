@@ -17,3 +17,7 @@ func (rc *reconciliation) refreshWorkloads(ctx context.Context) error {
 	rc.observed.workloadState = workloads
 	return err
 }
+
+func (rc *reconciliation) backups() *backupReconciler {
+	return newBackupReconciler(rc, rc.tls, rc.observed)
+}

@@ -15,6 +15,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
+	"github.com/baokms/baokms/internal/controller/openbaocluster/render"
 	"github.com/baokms/baokms/internal/controller/openbaocluster/snapshot"
 )
 
@@ -56,6 +57,24 @@ func (rc *reconciliation) ensureRetriedJob(ctx context.Context, desired *batchv1
 		return desired, rc.deleteJob(ctx, job)
 	}
 	return job, nil
+}
+
+// ensureSnapshotJob returns the snapshot Job with the given name suffix, creating it if necessary.
+func (rc *reconciliation) ensureSnapshotJob(ctx context.Context, tls tlsState, name string) (*batchv1.Job, error) {
+	image, err := rc.managerImage(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return rc.ensureJob(ctx, render.SnapshotJob(tls.withEffectiveSecret(rc.cluster), name, image, rc.audience()))
+}
+
+// ensureRetriedSnapshotJob takes one snapshot for trigger, an arbitrary string, and retries failures.
+func (rc *reconciliation) ensureRetriedSnapshotJob(ctx context.Context, tls tlsState, trigger string) (*batchv1.Job, error) {
+	image, err := rc.managerImage(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return rc.ensureRetriedJob(ctx, render.SnapshotJob(tls.withEffectiveSecret(rc.cluster), "", image, rc.audience()), trigger)
 }
 
 // deleteJob deletes an owned Job and its pods, which the API server would orphan by default.

@@ -39,30 +39,30 @@ func renderKeysPolicy(keys []v1alpha1.KMSKey) string {
 
 // reconcileKMSKeys reads the keys in spec.kmsKeys and sets status.kmsKeys and the KMSKeysReady
 // condition. It returns the digests of the latest key versions that the last snapshot lacks.
-func (rc *reconciliation) reconcileKMSKeys(ctx context.Context, leader *api.Client) []string {
-	c := rc.cluster
+func (r *backupReconciler) reconcileKMSKeys(ctx context.Context, leader *api.Client) []string {
+	c := r.cluster
 	if len(c.Spec.KMSKeys) == 0 {
 		c.Status.KMSKeys = nil
-		rc.removeCondition(v1alpha1.ConditionKMSKeysReady)
+		r.removeCondition(v1alpha1.ConditionKMSKeysReady)
 		return nil
 	}
-	rc.requeueAfter = min(rc.requeueAfter, keyPollInterval)
+	r.requeueAfter = min(r.requeueAfter, keyPollInterval)
 	var statuses []v1alpha1.KMSKeyStatus
 	var pending []string
 	var deniedErr error
 	for _, key := range c.Spec.KMSKeys {
-		status := rc.findKeyStatus(key)
+		status := r.findKeyStatus(key)
 		switch versions, err := snapshot.ReadKeyVersions(ctx, leader, render.KeyPath(key)); {
 		case isUnauthorized(err): // A key that awaits approval must not delay the backup of the others.
 			deniedErr = cmp.Or(deniedErr, err)
 		case err != nil:
-			rc.markKeysUnreadable(err)
+			r.markKeysUnreadable(err)
 			return pending
 		case len(versions) == 0:
 			status.Exists, status.BackupPendingSince = false, nil
 		default:
 			latest := versions[len(versions)-1]
-			if status = rc.withLatestVersion(status, latest); status.BackupPendingSince != nil {
+			if status = r.withLatestVersion(status, latest); status.BackupPendingSince != nil {
 				pending = append(pending, latest.Digest())
 			}
 		}
@@ -70,16 +70,16 @@ func (rc *reconciliation) reconcileKMSKeys(ctx context.Context, leader *api.Clie
 	}
 	c.Status.KMSKeys = statuses
 	if deniedErr != nil {
-		rc.markKeysUnreadable(deniedErr)
+		r.markKeysUnreadable(deniedErr)
 	} else {
-		rc.setKeysCondition()
+		r.setKeysCondition()
 	}
 	return pending
 }
 
 // findKeyStatus returns the recorded status of a key, or that of a key that was never found.
-func (rc *reconciliation) findKeyStatus(key v1alpha1.KMSKey) v1alpha1.KMSKeyStatus {
-	for _, status := range rc.cluster.Status.KMSKeys {
+func (r *backupReconciler) findKeyStatus(key v1alpha1.KMSKey) v1alpha1.KMSKeyStatus {
+	for _, status := range r.cluster.Status.KMSKeys {
 		if status.MountPath == key.MountPath && status.KeyName == key.KeyName {
 			return status
 		}
@@ -88,14 +88,14 @@ func (rc *reconciliation) findKeyStatus(key v1alpha1.KMSKey) v1alpha1.KMSKeyStat
 }
 
 // withLatestVersion updates the status of an existing key by comparing it with the last snapshot.
-func (rc *reconciliation) withLatestVersion(status v1alpha1.KMSKeyStatus, latest snapshot.KeyVersion) v1alpha1.KMSKeyStatus {
+func (r *backupReconciler) withLatestVersion(status v1alpha1.KMSKeyStatus, latest snapshot.KeyVersion) v1alpha1.KMSKeyStatus {
 	highest := max(status.LatestVersion, status.LostVersion)
 	status.Exists, status.LatestVersion, status.LostVersion = true, latest.Version, 0
 	if highest > latest.Version {
 		status.LostVersion = highest
 	}
-	switch last := rc.cluster.Status.LastSnapshot; {
-	case rc.cluster.Spec.Snapshots == nil:
+	switch last := r.cluster.Status.LastSnapshot; {
+	case r.cluster.Spec.Snapshots == nil:
 		status.BackedUpVersion, status.BackupPendingSince = 0, nil
 	case last != nil && slices.Contains(last.KeyDigests, latest.Digest()):
 		status.BackedUpVersion, status.BackupPendingSince = latest.Version, nil
@@ -103,19 +103,19 @@ func (rc *reconciliation) withLatestVersion(status v1alpha1.KMSKeyStatus, latest
 		if status.BackedUpVersion >= latest.Version { // The key was re-created or restored.
 			status.BackedUpVersion = 0
 		}
-		status.BackupPendingSince = cmp.Or(status.BackupPendingSince, new(metav1.NewTime(rc.now())))
+		status.BackupPendingSince = cmp.Or(status.BackupPendingSince, new(metav1.NewTime(r.now())))
 	}
 	return status
 }
 
-func (rc *reconciliation) markKeysUnreadable(err error) {
-	rc.setCondition(v1alpha1.ConditionKMSKeysReady, metav1.ConditionUnknown, reasonKeysUnreadable,
+func (r *backupReconciler) markKeysUnreadable(err error) {
+	r.setCondition(v1alpha1.ConditionKMSKeysReady, metav1.ConditionUnknown, reasonKeysUnreadable,
 		"A key in spec.kmsKeys cannot be read, so its new versions trigger no snapshot: %s. If access is denied, "+
 			"policy %s must allow it; see docs/openbao/backup.md.", formatError(err), keysPolicyName)
 }
 
 // setKeysCondition reports the most severe problem in status.kmsKeys.
-func (rc *reconciliation) setKeysCondition() {
+func (r *backupReconciler) setKeysCondition() {
 	for _, problem := range []struct{ reason, format string }{
 		{reasonKeyMissing, "Keys are missing from OpenBao: %s. Data that they encrypted is unreadable until you restore a backup; " +
 			"see docs/openbao/restore.md. Create a key only if no provider has used it."},
@@ -126,23 +126,23 @@ func (rc *reconciliation) setKeysCondition() {
 		{reasonKeyBackupPending, "Waiting for a snapshot of the latest version of %s."},
 		{reasonKeyNotCreated, "Keys have not been created yet: %s. See docs/install/init.md."},
 	} {
-		if names := rc.listKeysWithReason(problem.reason); names != "" {
-			rc.markFalse(v1alpha1.ConditionKMSKeysReady, problem.reason, problem.format, names)
+		if names := r.listKeysWithReason(problem.reason); names != "" {
+			r.markFalse(v1alpha1.ConditionKMSKeysReady, problem.reason, problem.format, names)
 			return
 		}
 	}
-	if rc.cluster.Spec.Snapshots == nil {
-		rc.markTrue(v1alpha1.ConditionKMSKeysReady, reasonKeysExist, "All keys exist. They are not backed up, because spec.snapshots is unset.")
+	if r.cluster.Spec.Snapshots == nil {
+		r.markTrue(v1alpha1.ConditionKMSKeysReady, reasonKeysExist, "All keys exist. They are not backed up, because spec.snapshots is unset.")
 		return
 	}
-	rc.markTrue(v1alpha1.ConditionKMSKeysReady, reasonKeysBackedUp, "All keys exist, and their latest versions are backed up.")
+	r.markTrue(v1alpha1.ConditionKMSKeysReady, reasonKeysBackedUp, "All keys exist, and their latest versions are backed up.")
 }
 
-func (rc *reconciliation) listKeysWithReason(reason string) string {
+func (r *backupReconciler) listKeysWithReason(reason string) string {
 	const maxNames = 5
 	var names []string
-	for _, key := range rc.cluster.Status.KMSKeys {
-		if rc.classifyKey(key) == reason {
+	for _, key := range r.cluster.Status.KMSKeys {
+		if r.classifyKey(key) == reason {
 			names = append(names, key.MountPath+"/"+key.KeyName)
 		}
 	}
@@ -153,9 +153,9 @@ func (rc *reconciliation) listKeysWithReason(reason string) string {
 }
 
 // classifyKey returns the condition reason for a key's problem, or an empty string.
-func (rc *reconciliation) classifyKey(key v1alpha1.KMSKeyStatus) string {
+func (r *backupReconciler) classifyKey(key v1alpha1.KMSKeyStatus) string {
 	switch {
-	case !key.Exists && (key.LatestVersion > 0 || rc.hasPredecessor()):
+	case !key.Exists && (key.LatestVersion > 0 || r.hasPredecessor()):
 		return reasonKeyMissing
 	case !key.Exists:
 		return reasonKeyNotCreated
@@ -163,7 +163,7 @@ func (rc *reconciliation) classifyKey(key v1alpha1.KMSKeyStatus) string {
 		return reasonKeyVersionLost
 	case key.BackupPendingSince == nil:
 		return ""
-	case rc.now().Sub(key.BackupPendingSince.Time) > keyBackupDeadline:
+	case r.now().Sub(key.BackupPendingSince.Time) > keyBackupDeadline:
 		return reasonKeyNotBackedUp
 	}
 	return reasonKeyBackupPending
@@ -171,8 +171,8 @@ func (rc *reconciliation) classifyKey(key v1alpha1.KMSKeyStatus) string {
 
 // hasPredecessor reports whether an earlier cluster may have held the keys: this one was restored,
 // or it shares its location with backups that the user did not choose to ignore.
-func (rc *reconciliation) hasPredecessor() bool {
-	c := rc.cluster
+func (r *backupReconciler) hasPredecessor() bool {
+	c := r.cluster
 	hasOtherBackups := c.Status.LastSnapshot != nil && len(c.Status.LastSnapshot.OtherClusterIDs) > 0
 	return c.Status.Restore != nil || hasOtherBackups && c.Spec.Init.IgnoreBackupsUpTo == ""
 }

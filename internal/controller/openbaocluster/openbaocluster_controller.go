@@ -206,7 +206,7 @@ func (rc *reconciliation) runSteps(ctx context.Context) error {
 	if rc.cluster.Status.Initialized && !rc.steppedDown {
 		errs = append(errs, rc.reconcileAutopilot(ctx))
 		rc.reconcilePolicies(ctx)
-		errs = append(errs, rc.reconcileBackups(ctx))
+		errs = append(errs, newBackupReconciler(rc, rc.tls, rc.observed).reconcile(ctx))
 		errs = append(errs, rc.reconcileRestoreDrills(ctx))
 		errs = append(errs, rc.reconcileSeal(ctx))
 		errs = append(errs, rc.reconcilePrerequisites(ctx))
@@ -225,7 +225,7 @@ func (rc *reconciliation) reconcilePaused(ctx context.Context) error {
 	rc.observed = rc.connector().observeRaft(ctx, rc.observed.workloadState)
 	rc.cluster.Status.Members = rc.observed.members()
 	rc.setRaftStatus(decide.Step{Converged: true}) // No change is planned while the cluster is paused.
-	return errors.Join(rc.reconcileSealConfig(ctx), rc.reconcilePrerequisites(ctx), rc.reconcileBackups(ctx))
+	return errors.Join(rc.reconcileSealConfig(ctx), rc.reconcilePrerequisites(ctx), newBackupReconciler(rc, rc.tls, rc.observed).reconcile(ctx))
 }
 
 // requeueSoon schedules the next reconciliation within pollInterval.

@@ -91,7 +91,7 @@ func TestEachSnapshotRequestCreatesOneJob(t *testing.T) {
 		rc.refreshCluster(t)
 		stale := rc.cluster.DeepCopy()
 		for range 2 { // The second reconciliation reads a stale object that still has the annotation.
-			if err := rc.reconcileSnapshots(t.Context()); err != nil && !apierrors.IsConflict(err) {
+			if err := rc.backups().reconcileSnapshots(t.Context()); err != nil && !apierrors.IsConflict(err) {
 				t.Fatal(err)
 			}
 			rc.cluster = stale
@@ -138,7 +138,7 @@ func TestSnapshotJobThatCannotStartIsReported(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if err := rc.reconcileSnapshotStatus(t.Context()); err != nil {
+		if err := rc.backups().reconcileSnapshotStatus(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		rc.expectCondition(t, v1alpha1.ConditionSnapshotsReady, step.status, step.reason, step.details...)

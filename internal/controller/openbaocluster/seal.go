@@ -159,7 +159,7 @@ func (rc *reconciliation) ensureSnapshotBeforeRewrap(ctx context.Context) (bool,
 	if c.Spec.Snapshots == nil {
 		return true, nil
 	}
-	job, err := rc.ensureRetriedSnapshotJob(ctx, fmt.Sprint("before rewrap ", c.Generation))
+	job, err := rc.ensureRetriedSnapshotJob(ctx, rc.tls, fmt.Sprint("before rewrap ", c.Generation))
 	if err != nil {
 		return false, err
 	}
@@ -187,7 +187,7 @@ func (rc *reconciliation) reconcileSealBackup(ctx context.Context) error {
 				"until you have taken a new backup; see docs/openbao/seal.md.", static.Key, static.PreviousKey)
 	case last == nil || last.SealKeyID == "" || rc.hasSnapshotWithOldSealKey():
 		rc.markRotating("a snapshot under the new key")
-		_, err := rc.ensureRetriedSnapshotJob(ctx, fmt.Sprint("after rewrap ", c.Generation))
+		_, err := rc.ensureRetriedSnapshotJob(ctx, rc.tls, fmt.Sprint("after rewrap ", c.Generation))
 		return err
 	case c.Spec.RestoreDrills != nil && !rc.isRestoreVerified():
 		rc.markRotating("a successful restore drill")

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	batchv1 "k8s.io/api/batch/v1"
-	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
@@ -21,43 +20,55 @@ import (
 // after creating the Job.
 const annotationSnapshot = "kms.baokms.io/snapshot"
 
-// reconcileBackups reports the state of the snapshots and KMS keys, and takes a snapshot if the last
+// backupReconciler manages the snapshots and tracks whether they contain the KMS keys and the TLS CA.
+type backupReconciler struct {
+	*reconciliation
+	tls       tlsState
+	connector *connector
+	observed  observedState
+}
+
+func newBackupReconciler(rc *reconciliation, tls tlsState, observed observedState) *backupReconciler {
+	return &backupReconciler{reconciliation: rc, tls: tls, connector: newConnector(rc, tls), observed: observed}
+}
+
+// reconcile reports the state of the snapshots and KMS keys, and takes a snapshot if the last
 // one lacks a key version or the TLS CA. For a paused cluster, it only reports the state.
-func (rc *reconciliation) reconcileBackups(ctx context.Context) error {
-	snapshotErr := rc.reconcileSnapshots(ctx)
-	if rc.observed.raft == nil || rc.observed.verifyIdentity(rc.observed.raft.Leader) != nil {
+func (r *backupReconciler) reconcile(ctx context.Context) error {
+	snapshotErr := r.reconcileSnapshots(ctx)
+	if r.observed.raft == nil || r.observed.verifyIdentity(r.observed.raft.Leader) != nil {
 		return snapshotErr // The Available condition reports the missing leader.
 	}
-	leader, err := rc.connector().newLeaderClient(ctx, rc.observed)
+	leader, err := r.connector.newLeaderClient(ctx, r.observed)
 	if err != nil {
 		return errors.Join(snapshotErr, err)
 	}
-	pending := rc.reconcileKMSKeys(ctx, leader)
-	if rc.cluster.Spec.Paused {
+	pending := r.reconcileKMSKeys(ctx, leader)
+	if r.cluster.Spec.Paused {
 		return snapshotErr
 	}
-	caSavedAt, caErr := rc.reconcileCABackup(ctx, leader)
-	last := rc.cluster.Status.LastSnapshot
+	caSavedAt, caErr := r.reconcileCABackup(ctx, leader)
+	last := r.cluster.Status.LastSnapshot
 	isOutdated := last == nil || len(pending) > 0 || !last.Time.After(caSavedAt)
-	if rc.cluster.Spec.Snapshots != nil && isOutdated && rc.observed.hasReadyVoter() { // The Job connects through the Service.
-		err = rc.reconcileAutomaticSnapshot(ctx, pending, caSavedAt)
+	if r.cluster.Spec.Snapshots != nil && isOutdated && r.observed.hasReadyVoter() { // The Job connects through the Service.
+		err = r.reconcileAutomaticSnapshot(ctx, pending, caSavedAt)
 	}
 	return errors.Join(snapshotErr, caErr, err)
 }
 
 // reconcileAutomaticSnapshot runs a Job that backs up the pending key versions and the CA.
-func (rc *reconciliation) reconcileAutomaticSnapshot(ctx context.Context, pending []string, caSavedAt time.Time) error {
-	job, err := rc.ensureRetriedSnapshotJob(ctx, fmt.Sprint(rc.cluster.Status.ClusterID, pending, caSavedAt.Unix()))
+func (r *backupReconciler) reconcileAutomaticSnapshot(ctx context.Context, pending []string, caSavedAt time.Time) error {
+	job, err := r.ensureRetriedSnapshotJob(ctx, r.tls, fmt.Sprint(r.cluster.Status.ClusterID, pending, caSavedAt.Unix()))
 	if err != nil {
 		return err
 	}
 	// A successful Job leaves a key pending if it could not read the key or its report was lost. Each
 	// retry stores another snapshot, so the delay doubles.
 	finishedAt, succeeded := jobResult(job)
-	for _, key := range rc.cluster.Status.KMSKeys {
+	for _, key := range r.cluster.Status.KMSKeys {
 		since := key.BackupPendingSince
-		if succeeded && since != nil && rc.now().Sub(finishedAt.Time) > max(jobRetryDelay, finishedAt.Sub(since.Time)) {
-			return rc.deleteJob(ctx, job)
+		if succeeded && since != nil && r.now().Sub(finishedAt.Time) > max(jobRetryDelay, finishedAt.Sub(since.Time)) {
+			return r.deleteJob(ctx, job)
 		}
 	}
 	return nil
@@ -65,103 +76,70 @@ func (rc *reconciliation) reconcileAutomaticSnapshot(ctx context.Context, pendin
 
 // reconcileSnapshots applies the snapshot CronJob, starts an on-demand snapshot if one is requested
 // and reports the latest result.
-func (rc *reconciliation) reconcileSnapshots(ctx context.Context) error {
-	c := rc.cluster
-	if last := c.Status.LastSnapshot; c.Spec.Snapshots == nil || last != nil && !rc.isCurrentBackup(last.Location, last.File) {
-		rc.resetSnapshotStatus()
+func (r *backupReconciler) reconcileSnapshots(ctx context.Context) error {
+	c := r.cluster
+	if last := c.Status.LastSnapshot; c.Spec.Snapshots == nil || last != nil && !r.isCurrentBackup(last.Location, last.File) {
+		r.resetSnapshotStatus()
 	}
 	switch {
 	case c.Spec.Paused && c.Spec.Snapshots == nil:
 		return nil
 	case c.Spec.Paused:
-		return rc.reconcileSnapshotStatus(ctx)
+		return r.reconcileSnapshotStatus(ctx)
 	case c.Spec.Snapshots == nil:
-		return rc.deleteIfOwned(ctx, &batchv1.CronJob{}, render.SnapshotCronJobName(c))
+		return r.deleteIfOwned(ctx, &batchv1.CronJob{}, render.SnapshotCronJobName(c))
 	}
-	image, err := rc.managerImage(ctx)
+	image, err := r.managerImage(ctx)
 	if err != nil {
 		return err
 	}
 	// An invalid schedule must not prevent or hide other snapshots.
 	return errors.Join(
-		rc.writer.Apply(ctx, render.SnapshotCronJob(rc.tls.withEffectiveSecret(c), image, rc.audience())),
-		rc.reconcileSnapshotRequest(ctx),
-		rc.reconcileSnapshotStatus(ctx),
-		rc.retainSnapshotVolume(ctx),
+		r.writer.Apply(ctx, render.SnapshotCronJob(r.tls.withEffectiveSecret(c), image, r.audience())),
+		r.reconcileSnapshotRequest(ctx),
+		r.reconcileSnapshotStatus(ctx),
+		r.retainSnapshotVolume(ctx),
 	)
 }
 
 // isCurrentBackup reports whether a file belongs to the configured location and the running cluster.
-func (rc *reconciliation) isCurrentBackup(location, file string) bool {
-	return location == render.SnapshotLocation(rc.cluster) && strings.HasPrefix(file, rc.cluster.Status.ClusterID+"/")
+func (r *backupReconciler) isCurrentBackup(location, file string) bool {
+	return location == render.SnapshotLocation(r.cluster) && strings.HasPrefix(file, r.cluster.Status.ClusterID+"/")
 }
 
-func (rc *reconciliation) resetSnapshotStatus() {
-	status := &rc.cluster.Status
+func (r *backupReconciler) resetSnapshotStatus() {
+	status := &r.cluster.Status
 	status.LastSnapshot = nil
 	for i := range status.KMSKeys {
 		status.KMSKeys[i].BackedUpVersion = 0
 	}
-	rc.removeCondition(v1alpha1.ConditionSnapshotsReady)
+	r.removeCondition(v1alpha1.ConditionSnapshotsReady)
 }
 
-func (rc *reconciliation) reconcileSnapshotRequest(ctx context.Context) error {
-	c := rc.cluster
+func (r *backupReconciler) reconcileSnapshotRequest(ctx context.Context) error {
+	c := r.cluster
 	if c.Annotations[annotationSnapshot] == "" {
 		return nil
 	}
 	// Deriving the name from the resourceVersion makes a retry reuse the Job, whereas a later
 	// request with the same annotation value creates a new one.
-	if _, err := rc.ensureSnapshotJob(ctx, shortDigest(string(c.UID)+c.ResourceVersion)); err != nil {
+	if _, err := r.ensureSnapshotJob(ctx, r.tls, shortDigest(string(c.UID)+c.ResourceVersion)); err != nil {
 		return err
 	}
-	return rc.writer.Annotate(ctx, c, annotationSnapshot, nil)
-}
-
-// retainSnapshotVolume makes the snapshots on a PVC survive the deletion of the namespace.
-func (rc *reconciliation) retainSnapshotVolume(ctx context.Context) error {
-	name, pvc := rc.cluster.Spec.Snapshots.ClaimName, &corev1.PersistentVolumeClaim{}
-	if name == "" {
-		return nil
-	}
-	if err := rc.apiReader.Get(ctx, objectKey(rc.cluster.Namespace, name), pvc); client.IgnoreNotFound(err) != nil {
-		return fmt.Errorf("reading PVC %s: %w", name, err)
-	}
-	if pvc.Status.Phase != corev1.ClaimBound {
-		return nil
-	}
-	return rc.setReclaimPolicy(ctx, pvc, corev1.PersistentVolumeReclaimRetain)
-}
-
-// ensureSnapshotJob returns the snapshot Job with the given name suffix, creating it if necessary.
-func (rc *reconciliation) ensureSnapshotJob(ctx context.Context, name string) (*batchv1.Job, error) {
-	image, err := rc.managerImage(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return rc.ensureJob(ctx, render.SnapshotJob(rc.tls.withEffectiveSecret(rc.cluster), name, image, rc.audience()))
-}
-
-// ensureRetriedSnapshotJob takes one snapshot for trigger, an arbitrary string, and retries failures.
-func (rc *reconciliation) ensureRetriedSnapshotJob(ctx context.Context, trigger string) (*batchv1.Job, error) {
-	image, err := rc.managerImage(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return rc.ensureRetriedJob(ctx, render.SnapshotJob(rc.tls.withEffectiveSecret(rc.cluster), "", image, rc.audience()), trigger)
+	return r.writer.Annotate(ctx, c, annotationSnapshot, nil)
 }
 
 // reconcileSnapshotStatus records the most recent snapshot. It reports a Job that cannot start, or
 // otherwise the outcome of the most recently finished Job.
-func (rc *reconciliation) reconcileSnapshotStatus(ctx context.Context) error {
-	jobs, err := rc.reconcileSnapshotJobs(ctx)
+func (r *backupReconciler) reconcileSnapshotStatus(ctx context.Context) error {
+	jobs, err := r.reconcileSnapshotJobs(ctx)
 	if err != nil {
 		return err
 	}
 	var last *batchv1.Job
 	var lastFinishedAt metav1.Time
 	for _, job := range jobs {
-		if err := rc.recordSnapshot(ctx, job); err != nil {
+		if err := r.recordSnapshot(ctx, job); err != nil {
 			return err
 		}
 		finishedAt, _ := jobResult(job)
@@ -170,29 +148,29 @@ func (rc *reconciliation) reconcileSnapshotStatus(ctx context.Context) error {
 		}
 	}
 	for _, job := range jobs {
-		detail, err := rc.diagnoseJobStart(ctx, job)
+		detail, err := r.diagnoseJobStart(ctx, job)
 		if err != nil {
 			return err
 		}
 		if detail != "" {
-			rc.markFalse(v1alpha1.ConditionSnapshotsReady, reasonSnapshotFailed, "Job %s cannot start: %s.", job.Name, detail)
+			r.markFalse(v1alpha1.ConditionSnapshotsReady, reasonSnapshotFailed, "Job %s cannot start: %s.", job.Name, detail)
 			return nil
 		}
 	}
-	if findCondition(rc.cluster.Status.Conditions, v1alpha1.ConditionSnapshotsReady).Status == "" {
-		rc.setCondition(v1alpha1.ConditionSnapshotsReady, metav1.ConditionUnknown, reasonNoSnapshot, "No snapshot has been taken yet.")
+	if findCondition(r.cluster.Status.Conditions, v1alpha1.ConditionSnapshotsReady).Status == "" {
+		r.setCondition(v1alpha1.ConditionSnapshotsReady, metav1.ConditionUnknown, reasonNoSnapshot, "No snapshot has been taken yet.")
 	}
 	if last == nil {
 		return nil
 	}
-	return rc.setSnapshotCondition(ctx, last)
+	return r.setSnapshotCondition(ctx, last)
 }
 
 // reconcileSnapshotJobs returns the snapshot Jobs that use the current store settings and deletes
 // the others. A Job with a mistyped PVC or Secret name would otherwise block the CronJob for an hour.
-func (rc *reconciliation) reconcileSnapshotJobs(ctx context.Context) ([]*batchv1.Job, error) {
-	c, jobs := rc.cluster, &batchv1.JobList{}
-	if err := rc.client.List(ctx, jobs, client.InNamespace(c.Namespace), client.MatchingLabels(render.SnapshotJobSelector(c))); err != nil {
+func (r *backupReconciler) reconcileSnapshotJobs(ctx context.Context) ([]*batchv1.Job, error) {
+	c, jobs := r.cluster, &batchv1.JobList{}
+	if err := r.client.List(ctx, jobs, client.InNamespace(c.Namespace), client.MatchingLabels(render.SnapshotJobSelector(c))); err != nil {
 		return nil, fmt.Errorf("listing Jobs: %w", err)
 	}
 	var current []*batchv1.Job
@@ -200,7 +178,7 @@ func (rc *reconciliation) reconcileSnapshotJobs(ctx context.Context) ([]*batchv1
 		if render.UsesCurrentStore(c, &job) {
 			current = append(current, &job)
 		} else if !c.Spec.Paused {
-			if err := rc.deleteJob(ctx, &job); err != nil {
+			if err := r.deleteJob(ctx, &job); err != nil {
 				return nil, err
 			}
 		}
@@ -210,21 +188,21 @@ func (rc *reconciliation) reconcileSnapshotJobs(ctx context.Context) ([]*batchv1
 
 // recordSnapshot updates status.lastSnapshot if the Job saved a newer snapshot. Concurrent Jobs can
 // finish in any order.
-func (rc *reconciliation) recordSnapshot(ctx context.Context, job *batchv1.Job) error {
-	last, location := rc.cluster.Status.LastSnapshot, render.SnapshotLocation(rc.cluster)
+func (r *backupReconciler) recordSnapshot(ctx context.Context, job *batchv1.Job) error {
+	last, location := r.cluster.Status.LastSnapshot, render.SnapshotLocation(r.cluster)
 	finishedAt, succeeded := jobResult(job)
 	if !succeeded || last != nil && finishedAt.Before(&last.Time) {
 		return nil
 	}
-	report, err := rc.readJobReport(ctx, job)
+	report, err := r.readJobReport(ctx, job)
 	// The file names of one cluster sort chronologically.
-	if err != nil || !rc.isCurrentBackup(location, report.File) || last != nil && report.File <= last.File {
+	if err != nil || !r.isCurrentBackup(location, report.File) || last != nil && report.File <= last.File {
 		return err
 	}
 	if report.Time.After(finishedAt.Time) { // A Node's fast clock must not hide later Jobs or delay alerts.
 		report.Time = finishedAt.Time
 	}
-	rc.cluster.Status.LastSnapshot = &v1alpha1.SnapshotStatus{
+	r.cluster.Status.LastSnapshot = &v1alpha1.SnapshotStatus{
 		Time:                metav1.NewTime(report.Time).Rfc3339Copy(),
 		Location:            location,
 		File:                report.File,
@@ -238,31 +216,31 @@ func (rc *reconciliation) recordSnapshot(ctx context.Context, job *batchv1.Job) 
 }
 
 // setSnapshotCondition reports the outcome of a finished Job.
-func (rc *reconciliation) setSnapshotCondition(ctx context.Context, job *batchv1.Job) error {
-	report, err := rc.readJobReport(ctx, job)
+func (r *backupReconciler) setSnapshotCondition(ctx context.Context, job *batchv1.Job) error {
+	report, err := r.readJobReport(ctx, job)
 	if err != nil {
 		return err
 	}
 	finishedAt, _ := jobResult(job)
-	previous := findCondition(rc.cluster.Status.Conditions, v1alpha1.ConditionSnapshotsReady)
+	previous := findCondition(r.cluster.Status.Conditions, v1alpha1.ConditionSnapshotsReady)
 	reason, remedy := explainReport(report, reasonSnapshotFailed, "Check the Job's log and events")
 	switch {
 	case report.Error != "" && report.File != "":
-		rc.markFalse(v1alpha1.ConditionSnapshotsReady, reason,
+		r.markFalse(v1alpha1.ConditionSnapshotsReady, reason,
 			"Job %s saved snapshot %s, but retention failed: %s. %s. See docs/openbao/backup.md.",
 			job.Name, report.File, formatMessage(report.Error), remedy)
 	case report.Error != "":
-		rc.markFalse(v1alpha1.ConditionSnapshotsReady, reason, "Job %s failed to save a snapshot in %s: %s. %s. See docs/openbao/backup.md.",
-			job.Name, render.SnapshotLocation(rc.cluster), formatMessage(report.Error), remedy)
+		r.markFalse(v1alpha1.ConditionSnapshotsReady, reason, "Job %s failed to save a snapshot in %s: %s. %s. See docs/openbao/backup.md.",
+			job.Name, render.SnapshotLocation(r.cluster), formatMessage(report.Error), remedy)
 	case report.File == "": // The pod was deleted, so keep the recorded outcome.
 	case previous.Status == metav1.ConditionFalse && finishedAt.Before(&previous.LastTransitionTime):
 		// A later Job failed and has been deleted.
 	case len(report.OtherClusterIDs) > 0:
-		rc.markTrue(v1alpha1.ConditionSnapshotsReady, reasonSnapshotSucceeded,
+		r.markTrue(v1alpha1.ConditionSnapshotsReady, reasonSnapshotSucceeded,
 			"Job %s saved and verified snapshot %s. The location also has backups of other clusters, which are never deleted: %s.",
 			job.Name, report.File, strings.Join(report.OtherClusterIDs, ", "))
 	default:
-		rc.markTrue(v1alpha1.ConditionSnapshotsReady, reasonSnapshotSucceeded, "Job %s saved and verified snapshot %s.", job.Name, report.File)
+		r.markTrue(v1alpha1.ConditionSnapshotsReady, reasonSnapshotSucceeded, "Job %s saved and verified snapshot %s.", job.Name, report.File)
 	}
 	return nil
 }

@@ -138,6 +138,21 @@ func (rc *reconciliation) retainVolume(ctx context.Context, pvc *corev1.Persiste
 	return rc.writer.Annotate(ctx, pvc, annotationRetained, pvc.Spec.VolumeName)
 }
 
+// retainSnapshotVolume makes the snapshots on a PVC survive the deletion of the namespace.
+func (rc *reconciliation) retainSnapshotVolume(ctx context.Context) error {
+	name, pvc := rc.cluster.Spec.Snapshots.ClaimName, &corev1.PersistentVolumeClaim{}
+	if name == "" {
+		return nil
+	}
+	if err := rc.apiReader.Get(ctx, objectKey(rc.cluster.Namespace, name), pvc); client.IgnoreNotFound(err) != nil {
+		return fmt.Errorf("reading PVC %s: %w", name, err)
+	}
+	if pvc.Status.Phase != corev1.ClaimBound {
+		return nil
+	}
+	return rc.setReclaimPolicy(ctx, pvc, corev1.PersistentVolumeReclaimRetain)
+}
+
 // deleteVolume irreversibly deletes a PVC and, through the reclaim policy, its PV.
 func (rc *reconciliation) deleteVolume(ctx context.Context, pvc *corev1.PersistentVolumeClaim) error {
 	if pvc.Spec.VolumeName != "" {

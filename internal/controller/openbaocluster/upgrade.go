@@ -56,7 +56,7 @@ func (rc *reconciliation) reconcileUpgrade(ctx context.Context) (*v1alpha1.OpenB
 				return deployed, nil
 			}
 		}
-		job, err := rc.ensureSnapshotJob(ctx, inProgress.Snapshot)
+		job, err := rc.ensureSnapshotJob(ctx, rc.tls, inProgress.Snapshot)
 		if err != nil {
 			return deployed, err
 		}
