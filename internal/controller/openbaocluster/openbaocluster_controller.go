@@ -207,7 +207,8 @@ func (rc *reconciliation) runSteps(ctx context.Context) error {
 		errs = append(errs, rc.reconcileAutopilot(ctx))
 		rc.reconcilePolicies(ctx)
 		errs = append(errs, newBackupReconciler(rc, rc.tls, rc.observed).reconcile(ctx))
-		errs = append(errs, rc.reconcileRestoreDrills(ctx))
+		isSpecUsable := rc.seal != nil && rc.upgradeBlocked == nil && !rc.revisions.isUnproven()
+		errs = append(errs, newDrillReconciler(rc, rc.connector(), rc.observed, isSpecUsable).reconcile(ctx))
 		errs = append(errs, rc.reconcileSeal(ctx))
 		errs = append(errs, rc.reconcilePrerequisites(ctx))
 	}

@@ -176,7 +176,7 @@ func (rc *reconciliation) reconcileSealBackup(ctx context.Context) error {
 	c := rc.cluster
 	static, last := c.Spec.Seal.Static, c.Status.LastSnapshot
 	switch {
-	case static.PreviousKey == "" && !rc.hasSnapshotWithOldSealKey():
+	case static.PreviousKey == "" && !hasSnapshotWithOldSealKey(rc.cluster):
 		rc.markTrue(v1alpha1.ConditionSealReady, reasonSealValid, "OpenBao uses seal key %s, which matches Secret %s.",
 			static.Key, static.SecretName)
 	case slices.Contains(rc.observed.sealKeysInUse(), static.PreviousKey): // A rotation is being reverted.
@@ -185,11 +185,11 @@ func (rc *reconciliation) reconcileSealBackup(ctx context.Context) error {
 		rc.markTrue(v1alpha1.ConditionSealReady, reasonSealKeyNotBackedUp,
 			"OpenBao uses seal key %s, so previousKey can be removed. Snapshots are disabled, so keep key %s "+
 				"until you have taken a new backup; see docs/openbao/seal.md.", static.Key, static.PreviousKey)
-	case last == nil || last.SealKeyID == "" || rc.hasSnapshotWithOldSealKey():
+	case last == nil || last.SealKeyID == "" || hasSnapshotWithOldSealKey(rc.cluster):
 		rc.markRotating("a snapshot under the new key")
 		_, err := rc.ensureRetriedSnapshotJob(ctx, rc.tls, fmt.Sprint("after rewrap ", c.Generation))
 		return err
-	case c.Spec.RestoreDrills != nil && !rc.isRestoreVerified():
+	case c.Spec.RestoreDrills != nil && !isRestoreVerified(rc.cluster):
 		rc.markRotating("a successful restore drill")
 	default:
 		rc.markTrue(v1alpha1.ConditionSealReady, reasonPreviousKeyDiscardable,
@@ -201,8 +201,8 @@ func (rc *reconciliation) reconcileSealBackup(ctx context.Context) error {
 
 // hasSnapshotWithOldSealKey reports whether the newest snapshot needs a static key other than the
 // current one.
-func (rc *reconciliation) hasSnapshotWithOldSealKey() bool {
-	static, last := rc.cluster.Spec.Seal.Static, rc.cluster.Status.LastSnapshot
+func hasSnapshotWithOldSealKey(c *v1alpha1.OpenBaoCluster) bool {
+	static, last := c.Spec.Seal.Static, c.Status.LastSnapshot
 	return static != nil && last != nil && last.SealKeyID != "" && (last.SealKeyID != static.Key || last.AdditionalSealKeyID != "")
 }
 

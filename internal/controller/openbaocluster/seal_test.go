@@ -84,7 +84,7 @@ func (f *sealFixture) reconcileTwice() {
 	for range 2 {
 		f.restartsBlocked = ""
 		f.must(f.reconcileRestartSafety(f.t.Context()))
-		f.must(f.reconcileRestoreDrills(f.t.Context()))
+		f.must(f.drills().reconcile(f.t.Context()))
 		f.must(f.reconcileSeal(f.t.Context()))
 	}
 }
