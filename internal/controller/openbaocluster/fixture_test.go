@@ -21,7 +21,3 @@ func (rc *reconciliation) refreshWorkloads(ctx context.Context) error {
 func (rc *reconciliation) backups() *backupReconciler {
 	return newBackupReconciler(rc, rc.tls, rc.observed)
 }
-
-func (rc *reconciliation) drills() *drillReconciler {
-	return newDrillReconciler(rc, rc.connector(), rc.observed, rc.seal != nil)
-}

@@ -111,8 +111,6 @@ type reconciliation struct {
 	tls tlsState
 	// dependents is set by observe.
 	dependents dependentNodes
-	// seal is set by reconcileSealConfig. It is nil if a new pod might not unseal.
-	seal *validatedSeal
 	// initPhase is set by reconcileInitPlan and selects the behavior of reconcileInitialization.
 	initPhase initPhase
 	// upgradeBlocked is set by reconcileUpgrade if the version in the spec cannot be rolled out.
@@ -121,9 +119,9 @@ type reconciliation struct {
 	revisions revisions
 	// steppedDown defers the steps that need a leader, which would fail during the election.
 	steppedDown bool
-	// converged is set by reconcileWorkloads if no node needs to change.
-	converged bool
-	// restartsBlocked is the cause that was passed to blockRestarts, if any.
+	// rolledOut is set by reconcileWorkloads if all nodes are healthy and run the desired revision.
+	rolledOut bool
+	// restartsBlocked is the result of findRestartBlocker.
 	restartsBlocked string
 	// requeueAfter is the delay until the next reconciliation.
 	requeueAfter time.Duration
@@ -196,7 +194,12 @@ func (rc *reconciliation) runSteps(ctx context.Context) error {
 	if rc.tls.data == nil && rc.observed.voters == nil {
 		return errors.Join(errs...) // Pods cannot start without a certificate.
 	}
-	errs = append(errs, rc.reconcileRestartSafety(ctx))
+	var seal *validatedSeal
+	if rc.cluster.Status.Initialized {
+		seal, err = newSealValidator(rc, workloads).reconcile(ctx)
+		errs = append(errs, err)
+		rc.restartsBlocked = findRestartBlocker(rc.cluster, rc.tls, seal, rc.now())
+	}
 	errs = append(errs, rc.reconcileWorkloads(ctx))
 	errs = append(errs, rc.reconcileStorage(ctx))
 	if !rc.cluster.Status.Initialized {
@@ -207,9 +210,11 @@ func (rc *reconciliation) runSteps(ctx context.Context) error {
 		errs = append(errs, rc.reconcileAutopilot(ctx))
 		rc.reconcilePolicies(ctx)
 		errs = append(errs, newBackupReconciler(rc, rc.tls, rc.observed).reconcile(ctx))
-		isSpecUsable := rc.seal != nil && rc.upgradeBlocked == nil && !rc.revisions.isUnproven()
+		isSpecUsable := seal != nil && rc.upgradeBlocked == nil && !rc.revisions.isUnproven()
 		errs = append(errs, newDrillReconciler(rc, rc.connector(), rc.observed, isSpecUsable).reconcile(ctx))
-		errs = append(errs, rc.reconcileSeal(ctx))
+		if seal != nil {
+			errs = append(errs, newSealReconciler(rc, rc.tls, rc.observed, *seal, rc.rolledOut).reconcile(ctx))
+		}
 		errs = append(errs, rc.reconcilePrerequisites(ctx))
 	}
 	return errors.Join(errs...)
@@ -226,7 +231,8 @@ func (rc *reconciliation) reconcilePaused(ctx context.Context) error {
 	rc.observed = rc.connector().observeRaft(ctx, rc.observed.workloadState)
 	rc.cluster.Status.Members = rc.observed.members()
 	rc.setRaftStatus(decide.Step{Converged: true}) // No change is planned while the cluster is paused.
-	return errors.Join(rc.reconcileSealConfig(ctx), rc.reconcilePrerequisites(ctx), newBackupReconciler(rc, rc.tls, rc.observed).reconcile(ctx))
+	_, sealErr := newSealValidator(rc, rc.observed.workloadState).reconcile(ctx)
+	return errors.Join(sealErr, rc.reconcilePrerequisites(ctx), newBackupReconciler(rc, rc.tls, rc.observed).reconcile(ctx))
 }
 
 // requeueSoon schedules the next reconciliation within pollInterval.

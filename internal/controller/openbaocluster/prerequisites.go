@@ -35,7 +35,7 @@ const minCAValidity = 14 * 24 * time.Hour
 
 // checkPrerequisites returns the first unmet prerequisite of an uninitialized cluster, or nil.
 func (rc *reconciliation) checkPrerequisites(ctx context.Context) (*initWait, error) {
-	if _, problem, err := rc.checkSeal(ctx); problem != nil || err != nil || rc.observed.voters != nil {
+	if _, problem, err := newSealValidator(rc, rc.observed.workloadState).checkSeal(ctx); problem != nil || err != nil || rc.observed.voters != nil {
 		return problem, err
 	}
 	if problem, err := rc.checkAdminCASecret(ctx); problem != nil || err != nil {
@@ -95,18 +95,6 @@ func (rc *reconciliation) checkStorageClass(ctx context.Context) (*initWait, err
 		return nil, fmt.Errorf("reading StorageClass %s: %w", *class, err)
 	}
 	return nil, nil
-}
-
-// reconcileRestartSafety blocks restarts while a new pod would be unable to start or unseal. A running
-// server may hold the last copy of a key in memory.
-func (rc *reconciliation) reconcileRestartSafety(ctx context.Context) error {
-	if !rc.cluster.Status.Initialized {
-		return nil
-	}
-	if notAfter, _ := certs.ValidateServing(rc.tls.data, render.ServerName(rc.cluster), rc.now()); notAfter.IsZero() {
-		rc.blockRestarts("the serving certificate is unusable; see the TLSReady condition")
-	}
-	return rc.reconcileSealConfig(ctx)
 }
 
 // reconcilePrerequisites sets status.certificates and the PrerequisitesMet condition of an initialized

@@ -10,11 +10,11 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/baokms/baokms/api/v1alpha1"
+	"github.com/baokms/baokms/internal/controller/openbaocluster/certs"
 	"github.com/baokms/baokms/internal/controller/openbaocluster/decide"
 	"github.com/baokms/baokms/internal/controller/openbaocluster/render"
 )
@@ -55,14 +55,17 @@ func (r revisions) isOutdated(pod *corev1.Pod, set *appsv1.StatefulSet) bool {
 		pod.Labels[appsv1.ControllerRevisionHashLabelKey] != set.Status.UpdateRevision
 }
 
-// blockRestarts keeps this reconciliation from restarting, removing or adding a node. Call it before
-// reconcileWorkloads if a new pod would be unable to start. cause is a lowercase clause.
-func (rc *reconciliation) blockRestarts(cause string) { rc.restartsBlocked = cause }
-
-// isRolledOut reports whether all nodes are healthy and run the desired revision. It is valid after
-// reconcileWorkloads.
-func (rc *reconciliation) isRolledOut() bool {
-	return rc.converged && meta.IsStatusConditionTrue(rc.cluster.Status.Conditions, v1alpha1.ConditionRaftHealthy)
+// findRestartBlocker explains, in a lowercase clause, why a new pod would be unable to start or
+// unseal. It returns an empty string if there is no such cause. While there is one, no node may be
+// restarted, removed or added, because a running server may hold the last copy of a key in memory.
+func findRestartBlocker(c *v1alpha1.OpenBaoCluster, tls tlsState, seal *validatedSeal, now time.Time) string {
+	if seal == nil {
+		return "a new pod might not unseal; see the SealReady condition"
+	}
+	if notAfter, _ := certs.ValidateServing(tls.data, render.ServerName(c), now); notAfter.IsZero() {
+		return "the serving certificate is unusable; see the TLSReady condition"
+	}
+	return ""
 }
 
 // reconcileRevisions sets rc.revisions and their status fields. It makes update the last good

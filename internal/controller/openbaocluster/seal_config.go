@@ -7,7 +7,6 @@ import (
 	"maps"
 	"slices"
 
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 
 	"github.com/baokms/baokms/api/v1alpha1"
@@ -27,44 +26,52 @@ type validatedSeal struct {
 	fingerprints map[string]string
 }
 
-// reconcileSealConfig sets rc.seal if the seal configuration is valid, and otherwise blocks restarts.
-func (rc *reconciliation) reconcileSealConfig(ctx context.Context) error {
-	seal, problem, err := rc.checkSeal(ctx)
-	if rc.seal = seal; seal == nil {
-		rc.blockRestarts("a new pod might not unseal; see the SealReady condition")
-	}
+// sealValidator checks whether a new pod can unseal with spec.seal.
+type sealValidator struct {
+	*reconciliation
+	observed workloadState
+}
+
+func newSealValidator(rc *reconciliation, observed workloadState) *sealValidator {
+	return &sealValidator{reconciliation: rc, observed: observed}
+}
+
+// reconcile returns the validated seal. If a new pod might not unseal, it returns nil and reports the
+// cause in the SealReady condition or the error.
+func (v *sealValidator) reconcile(ctx context.Context) (*validatedSeal, error) {
+	seal, problem, err := v.checkSeal(ctx)
 	if problem != nil {
-		rc.markFalse(v1alpha1.ConditionSealReady, problem.reason,
+		v.markFalse(v1alpha1.ConditionSealReady, problem.reason,
 			"%s Do not restart any pod until this is resolved; see docs/openbao/seal.md.", problem.message)
 	}
-	return err
+	return seal, err
 }
 
 // checkSeal validates spec.seal and its Secret against status.seal. Exactly one result is not nil.
-func (rc *reconciliation) checkSeal(ctx context.Context) (*validatedSeal, *initWait, error) {
-	spec := rc.cluster.Spec.Seal
-	if problem := rc.checkSealType(); problem != nil {
+func (v *sealValidator) checkSeal(ctx context.Context) (*validatedSeal, *initWait, error) {
+	spec := v.cluster.Spec.Seal
+	if problem := v.checkSealType(); problem != nil {
 		return nil, problem, nil
 	}
 	if spec.SecretName != "" {
-		if _, problem, err := rc.readRequiredSecret(ctx, "spec.seal.secretName", spec.SecretName); problem != nil || err != nil {
+		if _, problem, err := v.readRequiredSecret(ctx, "spec.seal.secretName", spec.SecretName); problem != nil || err != nil {
 			return nil, problem, err
 		}
 	}
 	if spec.Static == nil {
 		return &validatedSeal{}, nil, nil
 	}
-	return rc.checkStaticSeal(ctx, spec.Static)
+	return v.checkStaticSeal(ctx, spec.Static)
 }
 
-func (rc *reconciliation) checkSealType() *initWait {
-	c := rc.cluster
+func (v *sealValidator) checkSealType() *initWait {
+	c := v.cluster
 	// reconcileUpgrade validates the seal for a new version.
 	if err := decide.ValidateSeal(cmp.Or(c.Status.Version, c.Spec.Version), c.Spec.Seal.HCL); err != nil {
 		return newInitWait(reasonSpecInvalid, "%s.", capitalize(err.Error()))
 	}
 	// Compare configurations, because a plugin's name can differ from the type that OpenBao reports.
-	lastGood := rc.observed.recordedLastGood()
+	lastGood := v.observed.recordedLastGood()
 	if lastGood == nil {
 		return nil
 	}
@@ -77,13 +84,13 @@ func (rc *reconciliation) checkSealType() *initWait {
 	return nil
 }
 
-func (rc *reconciliation) checkStaticSeal(ctx context.Context, static *v1alpha1.StaticSeal) (*validatedSeal, *initWait, error) {
+func (v *sealValidator) checkStaticSeal(ctx context.Context, static *v1alpha1.StaticSeal) (*validatedSeal, *initWait, error) {
 	const field = "spec.seal.static.secretName"
 	ids := []string{static.Key}
 	if static.PreviousKey != "" {
 		ids = append(ids, static.PreviousKey)
 	}
-	data, problem, err := rc.readRequiredSecret(ctx, field, static.SecretName, ids...)
+	data, problem, err := v.readRequiredSecret(ctx, field, static.SecretName, ids...)
 	if problem != nil || err != nil {
 		return nil, problem, err
 	}
@@ -95,8 +102,8 @@ func (rc *reconciliation) checkStaticSeal(ctx context.Context, static *v1alpha1.
 		}
 		fingerprints[id] = digest(string(data[id]))
 	}
-	status := rc.observed.recordedSeal()
-	for _, id := range rc.observed.sealKeysInUse() {
+	status := v.observed.recordedSeal()
+	for _, id := range v.observed.sealKeysInUse() {
 		switch recorded := status.Fingerprints[id]; {
 		case fingerprints[id] == "":
 			return nil, newInitWait(reasonSealKeyInUse,
@@ -120,23 +127,6 @@ func (w workloadState) recordedSeal() *v1alpha1.SealStatus {
 		return nil
 	}
 	return saved
-}
-
-// saveSealFingerprints updates annotationSealFingerprints.
-func (rc *reconciliation) saveSealFingerprints(ctx context.Context) error {
-	status, set := rc.cluster.Status.Seal, rc.observed.voters
-	if status == nil || len(status.Fingerprints) == 0 || set == nil {
-		return nil
-	}
-	encoded, err := json.Marshal(status.Fingerprints)
-	if err != nil || set.Annotations[annotationSealFingerprints] == string(encoded) {
-		return err
-	}
-	err = rc.writer.Annotate(ctx, set, annotationSealFingerprints, string(encoded))
-	if apierrors.IsConflict(err) || apierrors.IsNotFound(err) {
-		return nil // The concurrent change triggers another reconciliation.
-	}
-	return err
 }
 
 // sealKeysInUse returns the IDs of the static keys that may wrap the root key. They include the current

@@ -25,9 +25,10 @@ import (
 // sealFixture is a healthy single-voter cluster with the static key "old". Its Secret also has "new".
 type sealFixture struct {
 	*reconciliation
-	t      *testing.T
-	secret *corev1.Secret
-	writes func() []recordedWrite
+	t         *testing.T
+	secret    *corev1.Secret
+	writes    func() []recordedWrite
+	rolledOut bool
 }
 
 func newSealFixture(t *testing.T) *sealFixture {
@@ -43,7 +44,7 @@ func newSealFixture(t *testing.T) *sealFixture {
 	f.writes = f.recordOpenBaoWrites(t, func(w http.ResponseWriter, _ *http.Request) {
 		_, _ = io.WriteString(w, `{"type": "static", "data": {"ciphertext": "vault:v1:canary"}}`)
 	})
-	f.observed.raft, f.converged = &api.AutopilotState{Leader: "bao-0"}, true
+	f.observed.raft, f.rolledOut = &api.AutopilotState{Leader: "bao-0"}, true
 	f.markTrue(v1alpha1.ConditionRaftHealthy, reasonVotersHealthy, "")
 	f.rollOut()
 	f.expectSeal(metav1.ConditionTrue, reasonSealValid, 0)
@@ -82,10 +83,13 @@ func (f *sealFixture) enableDrills() {
 func (f *sealFixture) reconcileTwice() {
 	f.t.Helper()
 	for range 2 {
-		f.restartsBlocked = ""
-		f.must(f.reconcileRestartSafety(f.t.Context()))
-		f.must(f.drills().reconcile(f.t.Context()))
-		f.must(f.reconcileSeal(f.t.Context()))
+		seal, err := newSealValidator(f.reconciliation, f.observed.workloadState).reconcile(f.t.Context())
+		f.must(err)
+		f.restartsBlocked = findRestartBlocker(f.cluster, f.tls, seal, f.now())
+		f.must(newDrillReconciler(f.reconciliation, f.connector(), f.observed, seal != nil).reconcile(f.t.Context()))
+		if seal != nil {
+			f.must(newSealReconciler(f.reconciliation, f.tls, f.observed, *seal, f.rolledOut).reconcile(f.t.Context()))
+		}
 	}
 }
 
@@ -146,7 +150,7 @@ func (f *sealFixture) advanceClock(d time.Duration) {
 func TestUnusableSealBlocksRestarts(t *testing.T) {
 	startRotation := func(f *sealFixture) {
 		f.setKeys("new", "old")
-		f.converged = false
+		f.rolledOut = false
 		f.reconcileTwice()
 		f.rollOut()
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	appsv1 "k8s.io/api/apps/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/baokms/baokms/api/v1alpha1"
@@ -96,8 +97,8 @@ func (rc *reconciliation) planNextStep(desired *render.DesiredState) decide.Step
 	rc.updateLeaderTransfer()
 	step := rc.limitStepDowns(decide.Next(rc.observed.membershipState(rc.revisions, rc.restartsBlocked)))
 	desired.StartOrdinal, desired.Voters = step.Ordinals.Start, step.Ordinals.Size
-	rc.converged = step.Converged
 	rc.setRaftStatus(step)
+	rc.rolledOut = step.Converged && meta.IsStatusConditionTrue(rc.cluster.Status.Conditions, v1alpha1.ConditionRaftHealthy)
 	rc.completeUpgradeIfDone(step)
 	rc.setRolloutStatus(step)
 	return step
