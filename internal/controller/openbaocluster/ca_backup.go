@@ -104,16 +104,16 @@ func writeCABackup(ctx context.Context, leader *api.Client, backup caBackup) (ca
 
 // restoreCA replaces the managed CA with the copy in the restored cluster on the given pod. It keeps
 // a Secret that already belongs to that cluster, because the Secret may be newer than the backup.
-func (rc *reconciliation) restoreCA(ctx context.Context, pod string) error {
-	c := rc.cluster
+func (in *initializer) restoreCA(ctx context.Context, pod string) error {
+	c := in.cluster
 	if c.Spec.TLS.Mode == v1alpha1.TLSSecret {
 		return nil
 	}
-	secret, err := rc.getSecretOrEmpty(ctx, render.CASecretName(c))
+	secret, err := in.getSecretOrEmpty(ctx, render.CASecretName(c))
 	if err != nil || secret.Annotations[annotationCAClusterID] == c.Spec.Init.Restore.ClusterID {
 		return err
 	}
-	node, err := rc.connector().newAuthenticatedClient(ctx, rc.observed, pod)
+	node, err := in.connector.newAuthenticatedClient(ctx, in.observed, pod)
 	if err != nil {
 		return err
 	}
@@ -121,7 +121,7 @@ func (rc *reconciliation) restoreCA(ctx context.Context, pod string) error {
 	if err != nil || len(backup.Secret) == 0 {
 		return err
 	}
-	return rc.recoverCA(ctx, backup, c.Spec.Init.Restore.ClusterID)
+	return in.recoverCA(ctx, backup, c.Spec.Init.Restore.ClusterID)
 }
 
 // recoverCA overwrites the CA Secret. The next reconciliation reissues the serving certificate.

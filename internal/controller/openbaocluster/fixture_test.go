@@ -3,6 +3,8 @@ package openbaocluster
 import (
 	"context"
 	"time"
+
+	"github.com/baokms/baokms/internal/controller/openbaocluster/render"
 )
 
 // resetObserved discards the observed state. The new one follows changes to the fixture's clock.
@@ -20,4 +22,19 @@ func (rc *reconciliation) refreshWorkloads(ctx context.Context) error {
 
 func (rc *reconciliation) backups() *backupReconciler {
 	return newBackupReconciler(rc, rc.tls, rc.observed)
+}
+
+func (rc *reconciliation) initPlanner() *initPlanner {
+	return newInitPlanner(rc, rc.observed.workloadState)
+}
+
+func (rc *reconciliation) initializer() *initializer {
+	return newInitializer(rc, rc.connector(), rc.observed, rc.initPhase)
+}
+
+// reconcileInitPlan returns the desired state of the plan and keeps its phase for later steps.
+func (rc *reconciliation) reconcileInitPlan(ctx context.Context) (*render.DesiredState, error) {
+	plan, err := rc.initPlanner().reconcile(ctx)
+	rc.initPhase = plan.phase
+	return plan.desired, err
 }

@@ -10,6 +10,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/baokms/baokms/api/v1alpha1"
+	"github.com/baokms/baokms/internal/controller/openbaocluster/certs"
 	"github.com/baokms/baokms/internal/controller/openbaocluster/decide"
 	"github.com/baokms/baokms/internal/controller/openbaocluster/render"
 )
@@ -44,41 +45,77 @@ type initPlan struct {
 	phase initPhase
 	// desired is nil if no objects may be applied.
 	desired *render.DesiredState
-	// wait is nil if the Initialized condition is left to reconcileInitialization.
+	// wait is nil if the Initialized condition is left to the initializer.
 	wait *initWait
 }
 
-// reconcileInitPlan sets rc.initPhase and the Initialized condition, and
-// returns the initial desired state. It returns nil if no objects may be applied.
-func (rc *reconciliation) reconcileInitPlan(ctx context.Context) (*render.DesiredState, error) {
-	c := rc.cluster
-	if c.Status.Initialized && len(rc.observed.pvcs) > 0 {
-		rc.markTrue(v1alpha1.ConditionInitialized, reasonInitialized, "OpenBao is initialized with cluster ID %s.", c.Status.ClusterID)
-		return &render.DesiredState{InitConfig: render.EmptyInitConfig}, nil
+// initPlanner decides whether a cluster may start, and from which data.
+type initPlanner struct {
+	*reconciliation
+	observed workloadState
+}
+
+func newInitPlanner(rc *reconciliation, observed workloadState) *initPlanner {
+	return &initPlanner{reconciliation: rc, observed: observed}
+}
+
+// checkPrerequisites returns the first unmet prerequisite of an uninitialized cluster, or nil.
+func (p *initPlanner) checkPrerequisites(ctx context.Context) (*initWait, error) {
+	if _, problem, err := newSealValidator(p.reconciliation, p.observed).checkSeal(ctx); problem != nil || err != nil || p.observed.voters != nil {
+		return problem, err
 	}
-	evidence, err := rc.readInitEvidence(ctx)
+	if problem, err := p.checkAdminCASecret(ctx); problem != nil || err != nil {
+		return problem, err
+	}
+	return p.checkStorageClass(ctx)
+}
+
+func (p *initPlanner) checkAdminCASecret(ctx context.Context) (*initWait, error) {
+	const field = "spec.init.adminCASecretName"
+	name := p.cluster.Spec.Init.AdminCASecretName
+	if name == "" || len(p.observed.pvcs) > 0 || p.cluster.Spec.Init.Restore != nil {
+		return nil, nil // Existing data already has an auth method for administrators.
+	}
+	data, problem, err := p.readRequiredSecret(ctx, field, name, certs.CA)
+	if problem != nil || err != nil {
+		return problem, err
+	}
+	if err := certs.ValidateAdminCA(data[certs.CA], p.now()); err != nil {
+		return newInitWait(reasonSecretInvalid, "Key %s in Secret %s (%s) is invalid: %s.", certs.CA, name, field, err), nil
+	}
+	return nil, nil
+}
+
+// reconcile returns the plan and sets the Initialized condition, unless the plan leaves that to the
+// initializer. With an error, the plan has no desired state, but its phase is valid.
+func (p *initPlanner) reconcile(ctx context.Context) (initPlan, error) {
+	c := p.cluster
+	if c.Status.Initialized && len(p.observed.pvcs) > 0 {
+		p.markTrue(v1alpha1.ConditionInitialized, reasonInitialized, "OpenBao is initialized with cluster ID %s.", c.Status.ClusterID)
+		return initPlan{desired: &render.DesiredState{InitConfig: render.EmptyInitConfig}}, nil
+	}
+	evidence, err := p.readInitEvidence(ctx)
 	if err != nil {
-		return nil, err
+		return initPlan{}, err
 	}
-	plan, err := rc.buildInitPlan(ctx, evidence)
-	if err == nil && plan.phase == initNewCluster && rc.observed.voters == nil {
-		if plan.wait, err = rc.reconcileBackupCheck(ctx); plan.wait != nil || err != nil {
+	plan, err := p.buildInitPlan(ctx, evidence)
+	if err == nil && plan.phase == initNewCluster && p.observed.voters == nil {
+		if plan.wait, err = p.reconcileBackupCheck(ctx); plan.wait != nil || err != nil {
 			plan = initPlan{wait: plan.wait}
 		}
 	}
-	rc.initPhase = plan.phase
 	if plan.wait != nil {
-		rc.resetInitCondition(plan.wait)
+		p.resetInitCondition(plan.wait)
 	}
-	return plan.desired, err
+	return plan, err
 }
 
 // buildInitPlan returns the plan for the given evidence. The plan's phase is valid even with an
 // error, so that an initialization that has already started can still complete.
-func (rc *reconciliation) buildInitPlan(ctx context.Context, evidence decide.InitEvidence) (initPlan, error) {
-	c := rc.cluster
+func (p *initPlanner) buildInitPlan(ctx context.Context, evidence decide.InitEvidence) (initPlan, error) {
+	c := p.cluster
 	decision, detail := decide.InitAction(evidence)
-	if wait := rc.checkInterruptedRestore(decision == decide.Initialize); wait != nil {
+	if wait := p.checkInterruptedRestore(decision == decide.Initialize); wait != nil {
 		return initPlan{wait: wait}, nil
 	}
 	switch decision {
@@ -90,9 +127,9 @@ func (rc *reconciliation) buildInitPlan(ctx context.Context, evidence decide.Ini
 			detail, render.PVCName(c.Name))
 		return initPlan{wait: wait}, nil
 	case decide.Join:
-		existing := ordinalRange(rc.observed.voters)
+		existing := ordinalRange(p.observed.voters)
 		for _, name := range evidence.PVCs {
-			if ordinal, ok := rc.voterPVCOrdinal(name); ok {
+			if ordinal, ok := p.voterPVCOrdinal(name); ok {
 				existing = existing.Union(decide.Range{Start: ordinal, Size: 1})
 			}
 		}
@@ -103,8 +140,8 @@ func (rc *reconciliation) buildInitPlan(ctx context.Context, evidence decide.Ini
 		}, nil
 	}
 	desired := &render.DesiredState{Voters: 1, InitConfig: render.EmptyInitConfig, Initializing: true}
-	if !rc.usesOperatorInit() {
-		requests, err := rc.buildInitRequests(ctx)
+	if !usesOperatorInit(p.cluster) {
+		requests, err := p.buildInitRequests(ctx)
 		if err != nil {
 			return initPlan{phase: initNewCluster}, err
 		}
@@ -121,33 +158,33 @@ func (rc *reconciliation) buildInitPlan(ctx context.Context, evidence decide.Ini
 }
 
 // voterPVCOrdinal parses a PVC name. It returns false if the name is not that of a voter's data PVC.
-func (rc *reconciliation) voterPVCOrdinal(name string) (int, bool) {
+func (p *initPlanner) voterPVCOrdinal(name string) (int, bool) {
 	pod, isData := strings.CutPrefix(name, render.PVCName(""))
-	ordinal, isVoter := render.VoterOrdinal(rc.cluster, pod)
+	ordinal, isVoter := render.VoterOrdinal(p.cluster, pod)
 	return ordinal, isData && isVoter
 }
 
 // readInitEvidence looks for signs of an earlier initialization, bypassing the cache.
-func (rc *reconciliation) readInitEvidence(ctx context.Context) (decide.InitEvidence, error) {
-	c := rc.cluster
+func (p *initPlanner) readInitEvidence(ctx context.Context) (decide.InitEvidence, error) {
+	c := p.cluster
 	latest := &v1alpha1.OpenBaoCluster{}
-	if err := rc.apiReader.Get(ctx, client.ObjectKeyFromObject(c), latest); err != nil {
+	if err := p.apiReader.Get(ctx, client.ObjectKeyFromObject(c), latest); err != nil {
 		return decide.InitEvidence{}, fmt.Errorf("reading the latest OpenBaoCluster: %w", err)
 	}
-	evidence := decide.InitEvidence{Initialized: latest.Status.Initialized, HasStatefulSet: rc.observed.voters != nil, UID: string(c.UID)}
+	evidence := decide.InitEvidence{Initialized: latest.Status.Initialized, HasStatefulSet: p.observed.voters != nil, UID: string(c.UID)}
 	marker := &corev1.ConfigMap{}
-	if err := rc.apiReader.Get(ctx, objectKey(c.Namespace, render.InitConfigMapName(c)), marker); client.IgnoreNotFound(err) != nil {
+	if err := p.apiReader.Get(ctx, objectKey(c.Namespace, render.InitConfigMapName(c)), marker); client.IgnoreNotFound(err) != nil {
 		return evidence, fmt.Errorf("reading ConfigMap %s: %w", render.InitConfigMapName(c), err)
 	}
 	evidence.MarkerUID = marker.Annotations[render.AnnotationInitMarker]
 
 	pvcs := &corev1.PersistentVolumeClaimList{}
-	if err := rc.apiReader.List(ctx, pvcs, client.InNamespace(c.Namespace)); err != nil {
+	if err := p.apiReader.List(ctx, pvcs, client.InNamespace(c.Namespace)); err != nil {
 		return evidence, fmt.Errorf("listing PVCs: %w", err)
 	}
 	for _, pvc := range pvcs.Items {
 		// Match by name, because a restored PVC may lack the labels.
-		if _, ok := rc.voterPVCOrdinal(pvc.Name); ok {
+		if _, ok := p.voterPVCOrdinal(pvc.Name); ok {
 			evidence.PVCs = append(evidence.PVCs, pvc.Name)
 		}
 	}
@@ -156,7 +193,7 @@ func (rc *reconciliation) readInitEvidence(ctx context.Context) (decide.InitEvid
 	}
 
 	volumes := &corev1.PersistentVolumeList{}
-	if err := rc.apiReader.List(ctx, volumes); err != nil {
+	if err := p.apiReader.List(ctx, volumes); err != nil {
 		return evidence, fmt.Errorf("listing PersistentVolumes: %w", err)
 	}
 	for _, volume := range volumes.Items {
@@ -164,7 +201,7 @@ func (rc *reconciliation) readInitEvidence(ctx context.Context) (decide.InitEvid
 		if volume.Status.Phase != corev1.VolumeReleased || ref == nil || ref.Namespace != c.Namespace {
 			continue
 		}
-		if _, ok := rc.voterPVCOrdinal(ref.Name); ok {
+		if _, ok := p.voterPVCOrdinal(ref.Name); ok {
 			evidence.ReleasedPVs = append(evidence.ReleasedPVs, volume.Name)
 		}
 	}

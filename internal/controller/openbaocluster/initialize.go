@@ -12,112 +12,107 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/log"
 
 	"github.com/baokms/baokms/api/v1alpha1"
-	"github.com/baokms/baokms/internal/controller/openbaocluster/decide"
 	"github.com/baokms/baokms/internal/controller/openbaocluster/render"
 )
 
-// reconcileInitialization drives or monitors initialization until status.initialized can be set.
-func (rc *reconciliation) reconcileInitialization(ctx context.Context) error {
-	if rc.initPhase == initInactive {
+// initializer initializes a new cluster, restores a backup, or waits for existing data to unseal.
+type initializer struct {
+	*reconciliation
+	connector *connector
+	observed  observedState
+	phase     initPhase
+}
+
+func newInitializer(rc *reconciliation, connector *connector, observed observedState, phase initPhase) *initializer {
+	return &initializer{reconciliation: rc, connector: connector, observed: observed, phase: phase}
+}
+
+// reconcile drives or monitors initialization until status.initialized can be set.
+func (in *initializer) reconcile(ctx context.Context) error {
+	if in.phase == initInactive {
 		return nil
 	}
-	isNew := rc.initPhase == initNewCluster
-	rc.requeueSoon()
-	first := render.PodName(rc.cluster, 0)
-	if pvc := rc.observed.pvcs[render.PVCName(first)]; isNew && pvc != nil && isMarkedForReplacement(pvc) {
+	isNew := in.phase == initNewCluster
+	in.requeueSoon()
+	first := render.PodName(in.cluster, 0)
+	if pvc := in.observed.pvcs[render.PVCName(first)]; isNew && pvc != nil && isMarkedForReplacement(pvc) {
 		// An administrator requested a retry with an empty volume.
-		rc.resetInitCondition(newInitWait(reasonInitializing, "Restarting initialization with an empty volume."))
-		if rc.isRestoring() {
-			rc.cluster.Status.Restore = &v1alpha1.RestoreStatus{}
+		in.resetInitCondition(newInitWait(reasonInitializing, "Restarting initialization with an empty volume."))
+		if in.isRestoring() {
+			in.cluster.Status.Restore = &v1alpha1.RestoreStatus{}
 		}
-		return rc.deleteVolumeAndPod(ctx, rc.observed.workloadState, first)
+		return in.deleteVolumeAndPod(ctx, in.observed.workloadState, first)
 	}
-	if rc.isRestoring() {
-		if mustWait, err := rc.reconcileRestorePod(ctx, first); mustWait || err != nil {
+	if in.isRestoring() {
+		if mustWait, err := in.reconcileRestorePod(ctx, first); mustWait || err != nil {
 			return err
 		}
 	}
-	if isNew && rc.usesOperatorInit() {
-		return rc.reconcileOperatorInit(ctx, first)
+	if isNew && usesOperatorInit(in.cluster) {
+		return in.reconcileOperatorInit(ctx, first)
 	}
-	if len(rc.observed.voterPodNames()) == 0 {
-		rc.markUnreachable(first, nil)
+	if len(in.observed.voterPodNames()) == 0 {
+		in.markUnreachable(first, nil)
 	}
 	uninitializedPod, uninitialized := "", 0
-	for _, name := range rc.observed.voterPodNames() {
-		pod := rc.observed.pods[name]
+	for _, name := range in.observed.voterPodNames() {
+		pod := in.observed.pods[name]
 		if failure := parseSelfInitFailure(pod); failure != nil && isNew {
-			rc.recordInitFailure(failure)
+			in.recordInitFailure(failure)
 			return nil
 		}
-		health, err := rc.connector().readHealth(ctx, name)
+		health, err := in.connector.readHealth(ctx, name)
 		switch {
 		case err != nil:
-			rc.markUnreachable(name, err)
-		case health.Initialized && !health.Sealed && rc.isRestoring():
-			return rc.reconcileRestore(ctx, first, health)
+			in.markUnreachable(name, err)
+		case health.Initialized && !health.Sealed && in.isRestoring():
+			return in.reconcileRestore(ctx, first, health)
 		case health.Initialized && !health.Sealed:
-			return rc.completeInitialization(ctx, health)
+			return in.completeInitialization(ctx, health)
 		case !health.Initialized:
 			uninitializedPod = name
 			uninitialized++
-			rc.markInitializing("%s is not initialized yet.", name)
+			in.markInitializing("%s is not initialized yet.", name)
 		default:
-			rc.markInitializing("%s is sealed. If this persists, auto-unseal (spec.seal) is failing; check the pod's log.", name)
+			in.markInitializing("%s is sealed. If this persists, auto-unseal (spec.seal) is failing; check the pod's log.", name)
 		}
 	}
 	// Suggest deletion only if every node is uninitialized. An unreachable or sealed node may hold
 	// the only copy of the data.
-	voters := ordinalRange(rc.observed.voters).Size
+	voters := ordinalRange(in.observed.voters).Size
 	allEmpty := voters > 0 && uninitialized >= voters
-	if allEmpty && !isNew && rc.now().Sub(rc.observed.pods[uninitializedPod].CreationTimestamp.Time) > time.Minute {
-		rc.markFalse(v1alpha1.ConditionInitialized, reasonVolumesUninitialized,
+	if allEmpty && !isNew && in.now().Sub(in.observed.pods[uninitializedPod].CreationTimestamp.Time) > time.Minute {
+		in.markFalse(v1alpha1.ConditionInitialized, reasonVolumesUninitialized,
 			"The existing PVCs, such as %s, contain no OpenBao data. If there is no data to restore, "+
-				"delete the PVCs and StatefulSet %s to initialize a new cluster.", render.PVCName(uninitializedPod), rc.cluster.Name)
+				"delete the PVCs and StatefulSet %s to initialize a new cluster.", render.PVCName(uninitializedPod), in.cluster.Name)
 	}
 	return nil
 }
 
-// nextStepBeforeInit returns a Restart step for a failing pod whose spec has been corrected,
-// because the OnDelete strategy does not replace it. It never restarts a running container that may
-// be initializing the cluster.
-func (rc *reconciliation) nextStepBeforeInit() decide.Step {
-	step := decide.Next(rc.observed.membershipState(rc.revisions, rc.restartsBlocked))
-	if step.Action != decide.Restart {
-		return decide.Step{}
-	}
-	for _, c := range rc.observed.pods[render.PodName(rc.cluster, step.Ordinal)].Status.ContainerStatuses {
-		if rc.initPhase == initNewCluster && c.Name == render.ContainerName && c.State.Running != nil {
-			return decide.Step{}
-		}
-	}
-	return step
-}
-
 // markUnreachable reports that initialization is waiting for a pod, with the cause if it is known.
-func (rc *reconciliation) markUnreachable(name string, err error) {
-	if pod := rc.observed.pods[name]; pod != nil && isPodReady(pod) { // The kubelet can reach the pod.
-		rc.markInitializing("%s is ready, but the controller cannot reach it: %s.", name, formatError(err))
+func (in *initializer) markUnreachable(name string, err error) {
+	if pod := in.observed.pods[name]; pod != nil && isPodReady(pod) { // The kubelet can reach the pod.
+		in.markInitializing("%s is ready, but the controller cannot reach it: %s.", name, formatError(err))
 		return
 	}
-	rc.markInitializing("%s is not responding yet%s.", name, rc.observed.podProblemSuffix())
+	in.markInitializing("%s is not responding yet%s.", name, in.observed.podProblemSuffix())
 }
 
 // markInitializing reports initialization progress. A recorded failure takes precedence.
-func (rc *reconciliation) markInitializing(format string, args ...any) {
-	if rc.cluster.Status.InitializationFailure != nil {
-		rc.markInitFailed()
+func (in *initializer) markInitializing(format string, args ...any) {
+	if in.cluster.Status.InitializationFailure != nil {
+		in.markInitFailed()
 		return
 	}
-	rc.markFalse(v1alpha1.ConditionInitialized, reasonInitializing, format, args...)
+	in.markFalse(v1alpha1.ConditionInitialized, reasonInitializing, format, args...)
 }
 
 // completeInitialization removes the initialize stanza, verifies the removal with an uncached read
 // and only then sets status.initialized, which allows more nodes to start.
-func (rc *reconciliation) completeInitialization(ctx context.Context, health *api.HealthResponse) error {
-	c := rc.cluster
-	existing := ordinalRange(rc.observed.voters)
-	if err := rc.writer.Apply(ctx, render.InitConfigMap(c, render.DesiredState{
+func (in *initializer) completeInitialization(ctx context.Context, health *api.HealthResponse) error {
+	c := in.cluster
+	existing := ordinalRange(in.observed.voters)
+	if err := in.writer.Apply(ctx, render.InitConfigMap(c, render.DesiredState{
 		InitConfig:   render.EmptyInitConfig,
 		StartOrdinal: existing.Start,
 		Voters:       existing.Size,
@@ -125,7 +120,7 @@ func (rc *reconciliation) completeInitialization(ctx context.Context, health *ap
 		return err
 	}
 	configMap := &corev1.ConfigMap{}
-	if err := rc.apiReader.Get(ctx, objectKey(c.Namespace, render.InitConfigMapName(c)), configMap); err != nil {
+	if err := in.apiReader.Get(ctx, objectKey(c.Namespace, render.InitConfigMapName(c)), configMap); err != nil {
 		return fmt.Errorf("reading ConfigMap %s again: %w", render.InitConfigMapName(c), err)
 	}
 	for file, text := range configMap.Data {
@@ -171,22 +166,22 @@ func parseSelfInitFailure(pod *corev1.Pod) *v1alpha1.InitializationFailure {
 
 // recordInitFailure stores a failure in the status. OpenBao identifies the failed request only on its
 // first start, so the generic error of a later start does not overwrite a recorded failure.
-func (rc *reconciliation) recordInitFailure(failure *v1alpha1.InitializationFailure) {
-	if rc.cluster.Status.InitializationFailure == nil || failure.Request != "" {
-		rc.cluster.Status.InitializationFailure = failure
+func (in *initializer) recordInitFailure(failure *v1alpha1.InitializationFailure) {
+	if in.cluster.Status.InitializationFailure == nil || failure.Request != "" {
+		in.cluster.Status.InitializationFailure = failure
 	}
-	rc.markInitFailed()
+	in.markInitFailed()
 }
 
 // markInitFailed reports the recorded failure and the command that retries initialization.
-func (rc *reconciliation) markInitFailed() {
-	failure := rc.cluster.Status.InitializationFailure
+func (in *initializer) markInitFailed() {
+	failure := in.cluster.Status.InitializationFailure
 	cause := formatMessage(failure.Message)
 	if failure.Request != "" {
 		cause = fmt.Sprintf("the request %s failed: %s", failure.Request, cause)
 	}
-	rc.markFalse(v1alpha1.ConditionInitialized, reasonInitializationFailed,
+	in.markFalse(v1alpha1.ConditionInitialized, reasonInitializationFailed,
 		"OpenBao failed to initialize: %s. The volume contains no data and cannot be reused. Fix spec.init, "+
 			"then run `kubectl -n %s annotate pvc %s %s=yes`.",
-		cause, rc.cluster.Namespace, render.PVCName(render.PodName(rc.cluster, 0)), AnnotationReplace)
+		cause, in.cluster.Namespace, render.PVCName(render.PodName(in.cluster, 0)), AnnotationReplace)
 }

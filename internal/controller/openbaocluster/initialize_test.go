@@ -65,7 +65,7 @@ func TestFailedInitRequestIsReportedAcrossRestarts(t *testing.T) {
 	for _, output := range []string{firstStartLog, laterStartLog, ""} {
 		rc.cluster.Status.Conditions = nil // The result must not depend on the previous condition.
 		rc.observed.pods = map[string]*corev1.Pod{"bao-0": newCrashedPod(output)}
-		if err := rc.reconcileInitialization(t.Context()); err != nil {
+		if err := rc.initializer().reconcile(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		rc.expectCondition(t, v1alpha1.ConditionInitialized, metav1.ConditionFalse, reasonInitializationFailed, "misspelled")
@@ -109,9 +109,9 @@ func TestInitializedConditionReportsProgress(t *testing.T) {
 			rc.observed.pvcs = map[string]*corev1.PersistentVolumeClaim{pvc.Name: pvc}
 			rc.markFalse(v1alpha1.ConditionInitialized, reasonSecretMissing, "")
 			if test.replace != "" {
-				rc.recordInitFailure(&v1alpha1.InitializationFailure{Request: "misspelled"})
+				rc.initializer().recordInitFailure(&v1alpha1.InitializationFailure{Request: "misspelled"})
 			}
-			if err := rc.reconcileInitialization(t.Context()); err != nil && test.replace == "" {
+			if err := rc.initializer().reconcile(t.Context()); err != nil && test.replace == "" {
 				t.Fatal(err)
 			}
 			rc.expectCondition(t, v1alpha1.ConditionInitialized, metav1.ConditionFalse, test.reason, test.wantDetail)
@@ -133,7 +133,7 @@ func TestVolumesUninitializedRequiresAllVolumesEmpty(t *testing.T) {
 		rc.observed.pods = map[string]*corev1.Pod{"bao-0": {}, "bao-1": {}}
 		rc.observed.voters = &appsv1.StatefulSet{Spec: appsv1.StatefulSetSpec{Replicas: new(int32(2))}}
 		rc.initPhase = initExistingData
-		if err := rc.reconcileInitialization(t.Context()); err != nil {
+		if err := rc.initializer().reconcile(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		rc.expectCondition(t, v1alpha1.ConditionInitialized, metav1.ConditionFalse, want)

@@ -108,14 +108,14 @@ func TestOperatorInitStoresRootToken(t *testing.T) {
 		},
 	})
 
-	g.Expect(rc.reconcileInitialization(interrupted)).To(gomega.Succeed())
+	g.Expect(rc.initializer().reconcile(interrupted)).To(gomega.Succeed())
 	secret := &corev1.Secret{ObjectMeta: namedMeta("bao-root-token")}
 	g.Expect(rc.exists(t, secret)).To(gomega.BeTrue())
 	g.Expect(string(secret.Data[rootTokenKey])).To(gomega.Equal(secretCanary))
 	g.Expect(secret.OwnerReferences).To(gomega.BeEmpty())
 	g.Expect(rc.cluster.Status.Initialized).To(gomega.BeFalse())
 
-	g.Expect(rc.reconcileInitialization(ctx)).To(gomega.Succeed())
+	g.Expect(rc.initializer().reconcile(ctx)).To(gomega.Succeed())
 	g.Expect(rc.cluster.Status.Initialized).To(gomega.BeTrue())
 	for _, write := range writes()[1:] {
 		g.Expect(write.path).NotTo(gomega.Equal("/v1/sys/init"))
@@ -136,7 +136,7 @@ func TestOperatorInitStopsOnConflictingState(t *testing.T) {
 			g, rc := gomega.NewWithT(t), newOperatorInit(t, test.objects...)
 			ctx, readLog := captureLog(t)
 			writes := rc.recordOpenBaoWrites(t, respondWith(test.initStatus))
-			g.Expect(rc.reconcileInitialization(ctx)).To(gomega.Succeed())
+			g.Expect(rc.initializer().reconcile(ctx)).To(gomega.Succeed())
 			rc.expectCondition(t, v1alpha1.ConditionInitialized, metav1.ConditionFalse, test.reason)
 			g.Expect(writes()).To(gomega.BeEmpty())
 			g.Expect(readLog()).To(gomega.BeEmpty())

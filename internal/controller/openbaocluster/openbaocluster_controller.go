@@ -111,7 +111,7 @@ type reconciliation struct {
 	tls tlsState
 	// dependents is set by observe.
 	dependents dependentNodes
-	// initPhase is set by reconcileInitPlan and selects the behavior of reconcileInitialization.
+	// initPhase is set by reconcileWorkloads.
 	initPhase initPhase
 	// upgradeBlocked is set by reconcileUpgrade if the version in the spec cannot be rolled out.
 	upgradeBlocked error
@@ -178,12 +178,13 @@ func (rc *reconciliation) runSteps(ctx context.Context) error {
 		return rc.reconcilePaused(ctx)
 	}
 	if !rc.cluster.Status.Initialized {
-		blocker, err := rc.checkPrerequisites(ctx)
+		planner := newInitPlanner(rc, workloads)
+		blocker, err := planner.checkPrerequisites(ctx)
 		if err != nil {
 			return err
 		}
 		if blocker != nil {
-			return rc.reportInitBlocker(ctx, blocker)
+			return planner.reportInitBlocker(ctx, blocker)
 		}
 	}
 	if err := rc.reconcileFinalizer(ctx, rc.cluster.Spec.DeletionPolicy == v1alpha1.DeletionDeleteVolumes); err != nil {
@@ -203,7 +204,7 @@ func (rc *reconciliation) runSteps(ctx context.Context) error {
 	errs = append(errs, rc.reconcileWorkloads(ctx))
 	errs = append(errs, rc.reconcileStorage(ctx))
 	if !rc.cluster.Status.Initialized {
-		errs = append(errs, rc.reconcileInitialization(ctx))
+		errs = append(errs, newInitializer(rc, rc.connector(), rc.observed, rc.initPhase).reconcile(ctx))
 	}
 	// The previous step may have just completed initialization.
 	if rc.cluster.Status.Initialized && !rc.steppedDown {

@@ -170,7 +170,7 @@ func TestAdminCAIsRequiredOnlyWithoutVolumes(t *testing.T) {
 	rc := newTestReconciliation(t, c)
 	for _, pvcs := range []map[string]*corev1.PersistentVolumeClaim{nil, {"data-bao-0": {}}} {
 		rc.observed.pvcs = pvcs
-		if blocker, err := rc.checkPrerequisites(t.Context()); err != nil || (blocker == nil) != (pvcs != nil) {
+		if blocker, err := rc.initPlanner().checkPrerequisites(t.Context()); err != nil || (blocker == nil) != (pvcs != nil) {
 			t.Errorf("%d PVCs: checkPrerequisites() = %+v, %v; want a blocker only without PVCs", len(pvcs), blocker, err)
 		}
 	}
@@ -184,7 +184,7 @@ func TestSealKeyAndAdminCACanShareSecret(t *testing.T) {
 		ObjectMeta: metav1.ObjectMeta{Name: "shared"},
 		Data:       map[string][]byte{certs.CA: caSecret[certs.Cert], "2026": make([]byte, 32)},
 	})
-	if blocker, err := rc.checkPrerequisites(t.Context()); err != nil || blocker != nil {
+	if blocker, err := rc.initPlanner().checkPrerequisites(t.Context()); err != nil || blocker != nil {
 		t.Errorf("checkPrerequisites() = %+v, %v; want nil, nil", blocker, err)
 	}
 }

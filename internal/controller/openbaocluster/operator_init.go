@@ -21,62 +21,62 @@ const annotationInitRequested = "kms.baokms.io/init-asked"
 
 // usesOperatorInit reports whether the controller calls sys/init. A restore always uses
 // self-initialization, because the backup would invalidate the root token.
-func (rc *reconciliation) usesOperatorInit() bool {
-	return rc.cluster.Spec.Init.Mode == v1alpha1.InitOperator && rc.cluster.Spec.Init.Restore == nil
+func usesOperatorInit(c *v1alpha1.OpenBaoCluster) bool {
+	return c.Spec.Init.Mode == v1alpha1.InitOperator && c.Spec.Init.Restore == nil
 }
 
 // reconcileOperatorInit initializes a cluster in Operator mode by calling sys/init on its only pod.
 // The root token is stored in a Secret and never appears in errors or logs.
-func (rc *reconciliation) reconcileOperatorInit(ctx context.Context, pod string) error {
-	node, err := rc.connector().newClient(pod, requestTimeout)
+func (in *initializer) reconcileOperatorInit(ctx context.Context, pod string) error {
+	node, err := in.connector.newClient(pod, requestTimeout)
 	if err != nil {
 		return err
 	}
 	initialized, err := node.Sys().InitStatusWithContext(ctx)
 	if err != nil {
-		rc.markUnreachable(pod, err)
+		in.markUnreachable(pod, err)
 		return nil
 	}
 	token := &corev1.Secret{}
-	switch err := rc.apiReader.Get(ctx, objectKey(rc.cluster.Namespace, render.RootTokenSecretName(rc.cluster)), token); {
+	switch err := in.apiReader.Get(ctx, objectKey(in.cluster.Namespace, render.RootTokenSecretName(in.cluster)), token); {
 	case err == nil && initialized:
-		return rc.sendInitRequests(ctx, node, string(token.Data[rootTokenKey]))
+		return in.sendInitRequests(ctx, node, string(token.Data[rootTokenKey]))
 	case err == nil:
-		rc.markFalse(v1alpha1.ConditionInitialized, reasonDataLost,
+		in.markFalse(v1alpha1.ConditionInitialized, reasonDataLost,
 			"Secret %s exists, but OpenBao is not initialized. Keep the Secret if you may restore a "+
 				"previous cluster's data; otherwise delete it to continue initialization.", token.Name)
 		return nil
 	case !apierrors.IsNotFound(err):
-		return fmt.Errorf("reading Secret %s: %w", render.RootTokenSecretName(rc.cluster), err)
+		return fmt.Errorf("reading Secret %s: %w", render.RootTokenSecretName(in.cluster), err)
 	}
 	marker := &corev1.ConfigMap{}
-	if err := rc.apiReader.Get(ctx, objectKey(rc.cluster.Namespace, render.InitConfigMapName(rc.cluster)), marker); err != nil {
-		return fmt.Errorf("reading ConfigMap %s: %w", render.InitConfigMapName(rc.cluster), err)
+	if err := in.apiReader.Get(ctx, objectKey(in.cluster.Namespace, render.InitConfigMapName(in.cluster)), marker); err != nil {
+		return fmt.Errorf("reading ConfigMap %s: %w", render.InitConfigMapName(in.cluster), err)
 	}
 	if initialized {
 		origin := "outside this controller"
 		if requestedAt := marker.Annotations[annotationInitRequested]; requestedAt != "" {
 			origin = "at " + requestedAt
 		}
-		rc.markFalse(v1alpha1.ConditionInitialized, reasonRootTokenLost,
+		in.markFalse(v1alpha1.ConditionInitialized, reasonRootTokenLost,
 			"OpenBao was initialized %s, but the root token was not stored, so logging in is "+
 				"impossible. The cluster contains no data yet. Run `kubectl -n %s annotate pvc %s %s=yes` "+
 				"to restart initialization.",
-			origin, rc.cluster.Namespace, render.PVCName(pod), AnnotationReplace)
+			origin, in.cluster.Namespace, render.PVCName(pod), AnnotationReplace)
 		return nil
 	}
-	if err := rc.writer.Annotate(ctx, marker, annotationInitRequested, rc.now().UTC().Format(time.RFC3339)); err != nil {
+	if err := in.writer.Annotate(ctx, marker, annotationInitRequested, in.now().UTC().Format(time.RFC3339)); err != nil {
 		return err
 	}
-	return rc.initAndStoreRootToken(ctx, pod)
+	return in.initAndStoreRootToken(ctx, pod)
 }
 
 // initAndStoreRootToken calls sys/init once and retries storing the root token. The response is the
 // only copy of the token, so the function ignores the cancellation of ctx and uses its own timeout.
-func (rc *reconciliation) initAndStoreRootToken(ctx context.Context, pod string) error {
+func (in *initializer) initAndStoreRootToken(ctx context.Context, pod string) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*initTimeout)
 	defer cancel()
-	node, err := rc.connector().newClient(pod, initTimeout)
+	node, err := in.connector.newClient(pod, initTimeout)
 	if err != nil {
 		return err
 	}
@@ -86,7 +86,7 @@ func (rc *reconciliation) initAndStoreRootToken(ctx context.Context, pod string)
 	}
 	log.FromContext(ctx).Info("Initialized OpenBao storage", "pod", pod)
 	for {
-		err := rc.applySecret(ctx, render.RootTokenSecretName(rc.cluster), corev1.SecretTypeOpaque,
+		err := in.applySecret(ctx, render.RootTokenSecretName(in.cluster), corev1.SecretTypeOpaque,
 			map[string][]byte{rootTokenKey: []byte(response.RootToken)}, nil)
 		if err == nil {
 			return nil
@@ -104,9 +104,9 @@ const rootTokenKey = "token"
 
 // sendInitRequests uses the root token to configure the auth methods and send spec.init.requests,
 // then completes initialization. It is safe to repeat.
-func (rc *reconciliation) sendInitRequests(ctx context.Context, node *api.Client, token string) error {
+func (in *initializer) sendInitRequests(ctx context.Context, node *api.Client, token string) error {
 	node.SetToken(token)
-	requests, err := rc.buildInitRequests(ctx)
+	requests, err := in.buildInitRequests(ctx)
 	if err != nil {
 		return err
 	}
@@ -118,7 +118,7 @@ func (rc *reconciliation) sendInitRequests(ctx context.Context, node *api.Client
 		case strings.Contains(err.Error(), "path is already in use"):
 		// An earlier attempt created the mount. OpenBao has no error code for this case.
 		default:
-			rc.markInitializing("Request %s failed: %s. Fix spec.init.requests; the controller will retry.", r.Name, formatError(err))
+			in.markInitializing("Request %s failed: %s. Fix spec.init.requests; the controller will retry.", r.Name, formatError(err))
 			return nil
 		}
 	}
@@ -126,5 +126,5 @@ func (rc *reconciliation) sendInitRequests(ctx context.Context, node *api.Client
 	if err != nil {
 		return err
 	}
-	return rc.completeInitialization(ctx, health)
+	return in.completeInitialization(ctx, health)
 }

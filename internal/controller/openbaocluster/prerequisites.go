@@ -33,33 +33,6 @@ const (
 // minCAValidity is the remaining validity of a CA below which the cluster is Degraded.
 const minCAValidity = 14 * 24 * time.Hour
 
-// checkPrerequisites returns the first unmet prerequisite of an uninitialized cluster, or nil.
-func (rc *reconciliation) checkPrerequisites(ctx context.Context) (*initWait, error) {
-	if _, problem, err := newSealValidator(rc, rc.observed.workloadState).checkSeal(ctx); problem != nil || err != nil || rc.observed.voters != nil {
-		return problem, err
-	}
-	if problem, err := rc.checkAdminCASecret(ctx); problem != nil || err != nil {
-		return problem, err
-	}
-	return rc.checkStorageClass(ctx)
-}
-
-func (rc *reconciliation) checkAdminCASecret(ctx context.Context) (*initWait, error) {
-	const field = "spec.init.adminCASecretName"
-	name := rc.cluster.Spec.Init.AdminCASecretName
-	if name == "" || len(rc.observed.pvcs) > 0 || rc.cluster.Spec.Init.Restore != nil {
-		return nil, nil // Existing data already has an auth method for administrators.
-	}
-	data, problem, err := rc.readRequiredSecret(ctx, field, name, certs.CA)
-	if problem != nil || err != nil {
-		return problem, err
-	}
-	if err := certs.ValidateAdminCA(data[certs.CA], rc.now()); err != nil {
-		return newInitWait(reasonSecretInvalid, "Key %s in Secret %s (%s) is invalid: %s.", certs.CA, name, field, err), nil
-	}
-	return nil, nil
-}
-
 // readRequiredSecret returns the data of the Secret that a spec field names, or a problem if the Secret
 // or one of keys is missing.
 func (rc *reconciliation) readRequiredSecret(

@@ -30,15 +30,15 @@ const (
 const annotationRestoring = "kms.baokms.io/restoring"
 
 // isRestoring reports whether the cluster is being initialized from a backup.
-func (rc *reconciliation) isRestoring() bool {
-	return rc.initPhase == initNewCluster && rc.cluster.Spec.Init.Restore != nil
+func (in *initializer) isRestoring() bool {
+	return in.phase == initNewCluster && in.cluster.Spec.Init.Restore != nil
 }
 
 // checkInterruptedRestore blocks a cluster whose volume holds a restore that cannot be resumed.
-func (rc *reconciliation) checkInterruptedRestore(isInitializing bool) *initWait {
-	c := rc.cluster
+func (p *initPlanner) checkInterruptedRestore(isInitializing bool) *initWait {
+	c := p.cluster
 	name := render.PVCName(render.PodName(c, 0))
-	pvc := rc.observed.pvcs[name]
+	pvc := p.observed.pvcs[name]
 	started := pvc != nil && pvc.Annotations[annotationRestoring] != "" || isInitializing && c.Status.Restore != nil
 	if !started || isInitializing && c.Spec.Init.Restore != nil {
 		return nil
@@ -50,29 +50,29 @@ func (rc *reconciliation) checkInterruptedRestore(isInitializing bool) *initWait
 
 // reconcileBackupCheck runs the Job that looks for existing backups before a cluster is
 // initialized. It returns nil only if snapshots are disabled or the Job succeeded.
-func (rc *reconciliation) reconcileBackupCheck(ctx context.Context) (*initWait, error) {
-	c := rc.cluster
+func (p *initPlanner) reconcileBackupCheck(ctx context.Context) (*initWait, error) {
+	c := p.cluster
 	if c.Spec.Snapshots == nil {
 		return nil, nil
 	}
-	if wait, err := rc.checkReleasedSnapshotVolume(ctx); wait != nil || err != nil {
+	if wait, err := p.checkReleasedSnapshotVolume(ctx); wait != nil || err != nil {
 		return wait, err
 	}
-	image, err := rc.managerImage(ctx)
+	image, err := p.managerImage(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if err := rc.retainSnapshotVolume(ctx); err != nil {
+	if err := p.retainSnapshotVolume(ctx); err != nil {
 		return nil, err
 	}
-	if err := rc.writer.Apply(ctx, render.ServiceAccount(c)); err != nil {
+	if err := p.writer.Apply(ctx, render.ServiceAccount(c)); err != nil {
 		return nil, err
 	}
-	job, err := rc.ensureRetriedJob(ctx, render.BackupCheckJob(c, image), "")
+	job, err := p.ensureRetriedJob(ctx, render.BackupCheckJob(c, image), "")
 	if err != nil {
 		return nil, err
 	}
-	_, wait, err := rc.evaluateInitJob(ctx, job, initJobMessages{
+	_, wait, err := p.evaluateInitJob(ctx, job, initJobMessages{
 		running:       newInitWait(reasonCheckingBackups, "Job %s is checking the backups in %s.", job.Name, render.SnapshotLocation(c)),
 		failureReason: reasonBackupCheckFailed,
 		remedy:        "Check the spec and the Job's events",
@@ -82,24 +82,24 @@ func (rc *reconciliation) reconcileBackupCheck(ctx context.Context) (*initWait, 
 
 // reportInitBlocker reports an unmet prerequisite. Existing backups take precedence over a missing
 // Secret, because a restore needs the original seal key and no admin CA.
-func (rc *reconciliation) reportInitBlocker(ctx context.Context, blocker *initWait) error {
+func (p *initPlanner) reportInitBlocker(ctx context.Context, blocker *initWait) error {
 	var backups *initWait
 	var err error
-	if blocker.reason == reasonSecretMissing && len(rc.observed.pvcs) == 0 {
-		backups, err = rc.reconcileBackupCheck(ctx)
+	if blocker.reason == reasonSecretMissing && len(p.observed.pvcs) == 0 {
+		backups, err = p.reconcileBackupCheck(ctx)
 	}
-	rc.resetInitCondition(cmp.Or(backups, blocker))
+	p.resetInitCondition(cmp.Or(backups, blocker))
 	return err
 }
 
 // checkReleasedSnapshotVolume blocks an empty cluster if the snapshot PVC was re-created, for
 // example with its namespace. The new PVC would hide the backups on the previous volume.
-func (rc *reconciliation) checkReleasedSnapshotVolume(ctx context.Context) (*initWait, error) {
-	c, volumes := rc.cluster, &corev1.PersistentVolumeList{}
+func (p *initPlanner) checkReleasedSnapshotVolume(ctx context.Context) (*initWait, error) {
+	c, volumes := p.cluster, &corev1.PersistentVolumeList{}
 	if c.Spec.Snapshots.ClaimName == "" || c.Spec.Init.Restore != nil {
 		return nil, nil
 	}
-	if err := rc.apiReader.List(ctx, volumes); err != nil {
+	if err := p.apiReader.List(ctx, volumes); err != nil {
 		return nil, fmt.Errorf("listing PersistentVolumes: %w", err)
 	}
 	for _, volume := range volumes.Items {
@@ -150,72 +150,72 @@ func (rc *reconciliation) describeUnfinishedJob(ctx context.Context, job *batchv
 
 // reconcileRestorePod marks the volume of a restore and restarts the pod that received the backup,
 // which keeps the temporary cluster's keys in memory. It reports whether the restore must wait.
-func (rc *reconciliation) reconcileRestorePod(ctx context.Context, name string) (bool, error) {
-	status := &rc.cluster.Status
+func (in *initializer) reconcileRestorePod(ctx context.Context, name string) (bool, error) {
+	status := &in.cluster.Status
 	if status.Restore == nil {
 		status.Restore = &v1alpha1.RestoreStatus{}
 	}
-	pod, pvc := rc.observed.pods[name], rc.observed.pvcs[render.PVCName(name)]
+	pod, pvc := in.observed.pods[name], in.observed.pvcs[render.PVCName(name)]
 	switch {
 	case pod == nil || pvc == nil:
-		rc.markInitializing("Waiting for pod %s and its volume%s.", name, rc.observed.podProblemSuffix())
+		in.markInitializing("Waiting for pod %s and its volume%s.", name, in.observed.podProblemSuffix())
 		return true, nil
 	case pvc.Annotations[annotationRestoring] == "":
-		return true, rc.writer.Annotate(ctx, pvc, annotationRestoring, "true")
+		return true, in.writer.Annotate(ctx, pvc, annotationRestoring, "true")
 	case status.Restore.PodUID == string(pod.UID):
-		rc.markFalse(v1alpha1.ConditionInitialized, reasonRestoring, "Restarting %s with the restored data.", name)
-		return true, rc.writer.Delete(ctx, pod)
+		in.markFalse(v1alpha1.ConditionInitialized, reasonRestoring, "Restarting %s with the restored data.", name)
+		return true, in.writer.Delete(ctx, pod)
 	}
 	return false, nil
 }
 
 // reconcileRestore restores the backup and the TLS CA on an unsealed pod. It completes
 // initialization once a different pod reports the backup's cluster ID.
-func (rc *reconciliation) reconcileRestore(ctx context.Context, pod string, health *api.HealthResponse) error {
-	c, pvc := rc.cluster, rc.observed.pvcs[render.PVCName(pod)]
+func (in *initializer) reconcileRestore(ctx context.Context, pod string, health *api.HealthResponse) error {
+	c, pvc := in.cluster, in.observed.pvcs[render.PVCName(pod)]
 	isRestored := health.ClusterID == c.Spec.Init.Restore.ClusterID
 	if isRestored && c.Status.Restore.PodUID != "" {
-		if err := rc.writer.Annotate(ctx, pvc, annotationRestoring, nil); err != nil {
+		if err := in.writer.Annotate(ctx, pvc, annotationRestoring, nil); err != nil {
 			return err
 		}
-		return rc.completeInitialization(ctx, health)
+		return in.completeInitialization(ctx, health)
 	}
-	result, wait, err := rc.reconcileRestoreJob(ctx, pvc)
+	result, wait, err := in.reconcileRestoreJob(ctx, pvc)
 	switch {
 	case err != nil:
 		return err
 	case wait != nil:
-		rc.resetInitCondition(wait)
+		in.resetInitCondition(wait)
 		return nil
 	case !isRestored:
-		rc.markFalse(v1alpha1.ConditionInitialized, reasonRestoring, "Waiting for %s to report the restored cluster ID.", pod)
+		in.markFalse(v1alpha1.ConditionInitialized, reasonRestoring, "Waiting for %s to report the restored cluster ID.", pod)
 		return nil
 	}
-	switch err := rc.restoreCA(ctx, pod); {
+	switch err := in.restoreCA(ctx, pod); {
 	case isUnauthorized(err):
-		rc.markFalse(v1alpha1.ConditionInitialized, reasonControllerUnauthorized,
+		in.markFalse(v1alpha1.ConditionInitialized, reasonControllerUnauthorized,
 			"The backup was restored, but the controller cannot read its TLS CA: %s. The OpenBaoCluster must have "+
 				"its original name and namespace; see docs/openbao/restore.md.", formatError(err))
 	case err != nil:
-		rc.markFalse(v1alpha1.ConditionInitialized, reasonRestoring, "Restoring the TLS CA: %s.", formatError(err))
+		in.markFalse(v1alpha1.ConditionInitialized, reasonRestoring, "Restoring the TLS CA: %s.", formatError(err))
 	default:
-		c.Status.Restore = &v1alpha1.RestoreStatus{File: result.File, PodUID: string(rc.observed.pods[pod].UID)}
+		c.Status.Restore = &v1alpha1.RestoreStatus{File: result.File, PodUID: string(in.observed.pods[pod].UID)}
 	}
 	return nil
 }
 
 // reconcileRestoreJob runs one restore for each volume.
-func (rc *reconciliation) reconcileRestoreJob(ctx context.Context, pvc *corev1.PersistentVolumeClaim) (snapshot.Result, *initWait, error) {
-	c := rc.cluster
-	image, err := rc.managerImage(ctx)
+func (in *initializer) reconcileRestoreJob(ctx context.Context, pvc *corev1.PersistentVolumeClaim) (snapshot.Result, *initWait, error) {
+	c := in.cluster
+	image, err := in.managerImage(ctx)
 	if err != nil {
 		return snapshot.Result{}, nil, err
 	}
-	job, err := rc.ensureRetriedJob(ctx, render.RestoreJob(c, image, rc.audience()), string(pvc.UID))
+	job, err := in.ensureRetriedJob(ctx, render.RestoreJob(c, image, in.audience()), string(pvc.UID))
 	if err != nil {
 		return snapshot.Result{}, nil, err
 	}
-	return rc.evaluateInitJob(ctx, job, initJobMessages{
+	return in.evaluateInitJob(ctx, job, initJobMessages{
 		running:       newInitWait(reasonRestoring, "Job %s is restoring cluster %s.", job.Name, c.Spec.Init.Restore.ClusterID),
 		failureReason: reasonRestoreFailed,
 		remedy: fmt.Sprintf("If spec.seal does not match the backup, correct it and run `kubectl -n %s annotate pvc %s %s=yes`",

@@ -111,7 +111,7 @@ func (f *backupFixture) expectInitState(pods int, initialized bool) {
 	f.t.Helper()
 	for i := 0; i < 4 && !f.cluster.Status.Initialized; i++ {
 		f.must(f.refreshWorkloads(f.t.Context()))
-		f.must(f.reconcileInitialization(f.t.Context()))
+		f.must(f.initializer().reconcile(f.t.Context()))
 	}
 	if len(f.observed.pods) != pods || f.cluster.Status.Initialized != initialized {
 		f.t.Fatalf("got %d pods and status %+v, want %d pods and initialized = %t", len(f.observed.pods), f.cluster.Status, pods, initialized)
@@ -137,7 +137,7 @@ func TestRestoreRestartsPodOnceAfterLoadingBackup(t *testing.T) {
 			f.startFirstPod("second", backupClusterID)
 			f.expectInitState(1, true)
 			f.must(f.refreshWorkloads(t.Context()))
-			if wait := f.checkInterruptedRestore(false); wait != nil {
+			if wait := f.initPlanner().checkInterruptedRestore(false); wait != nil {
 				t.Errorf("the restored volume cannot be reused: %s", wait.message)
 			}
 		})

@@ -22,7 +22,9 @@ func objectKey(namespace, name string) client.ObjectKey {
 // reconcileWorkloads applies the cluster's objects and performs the next membership change. Each
 // stage depends on the previous one, so it stops at the first error.
 func (rc *reconciliation) reconcileWorkloads(ctx context.Context) error {
-	desired, err := rc.reconcileInitPlan(ctx)
+	plan, err := newInitPlanner(rc, rc.observed.workloadState).reconcile(ctx)
+	rc.initPhase = plan.phase
+	desired := plan.desired
 	if err != nil || desired == nil {
 		return err
 	}
@@ -83,6 +85,22 @@ func (rc *reconciliation) reconcileVersion(ctx context.Context) (*v1alpha1.OpenB
 		return rc.observed.withDeployedVersion(), nil
 	}
 	return rc.cluster, nil
+}
+
+// nextStepBeforeInit returns a Restart step for a failing pod whose spec has been corrected,
+// because the OnDelete strategy does not replace it. It never restarts a running container that may
+// be initializing the cluster.
+func (rc *reconciliation) nextStepBeforeInit() decide.Step {
+	step := decide.Next(rc.observed.membershipState(rc.revisions, rc.restartsBlocked))
+	if step.Action != decide.Restart {
+		return decide.Step{}
+	}
+	for _, c := range rc.observed.pods[render.PodName(rc.cluster, step.Ordinal)].Status.ContainerStatuses {
+		if rc.initPhase == initNewCluster && c.Name == render.ContainerName && c.State.Running != nil {
+			return decide.Step{}
+		}
+	}
+	return step
 }
 
 // planNextStep chooses the next membership change, reports it in the status and sets the voter
