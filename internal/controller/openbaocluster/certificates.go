@@ -46,27 +46,50 @@ func (t tlsState) withEffectiveSecret(c *v1alpha1.OpenBaoCluster) *v1alpha1.Open
 	return c
 }
 
-// reconcileTLS issues or validates the serving certificate, loads rc.tls.data, sets the TLSReady
-// condition and notifies running pods of a new certificate.
-func (rc *reconciliation) reconcileTLS(ctx context.Context) error {
-	var err error
-	if rc.cluster.Spec.TLS.Mode == v1alpha1.TLSSecret {
-		err = rc.reconcileExternalCertificate(ctx)
-	} else {
-		err = rc.reconcileManagedCertificate(ctx)
+// tlsReconciler manages the serving certificate and the CA that issues it.
+type tlsReconciler struct {
+	*reconciliation
+	observed workloadState
+}
+
+func newTLSReconciler(rc *reconciliation, observed workloadState) *tlsReconciler {
+	return &tlsReconciler{reconciliation: rc, observed: observed}
+}
+
+// reconcile issues or validates the serving certificate, sets the TLSReady condition and notifies
+// running pods of a new certificate. The result is valid even with an error, so that the controller
+// can still connect to the running nodes.
+func (r *tlsReconciler) reconcile(ctx context.Context) (tlsState, error) {
+	reconcileCertificate := r.reconcileManagedCertificate
+	if r.cluster.Spec.TLS.Mode == v1alpha1.TLSSecret {
+		reconcileCertificate = r.reconcileExternalCertificate
 	}
-	if err == nil {
-		err = rc.loadPreviousTLSSecrets(ctx)
+	data, err := reconcileCertificate(ctx)
+	if err != nil {
+		return tlsState{data: data}, err
 	}
-	if err != nil || rc.tls.data == nil {
-		return err
+	tls, err := r.loadPreviousTLSSecrets(ctx, data)
+	if err != nil || tls.data == nil {
+		return tls, err
 	}
-	hash := fmt.Sprintf("%x", sha256.Sum256(rc.tls.data[certs.Cert]))[:16]
-	for _, pod := range rc.observed.pods {
+	return tls, r.notifyPods(ctx, tls.data[certs.Cert])
+}
+
+// reconcilePaused is like reconcile, but it writes no object.
+func (r *tlsReconciler) reconcilePaused(ctx context.Context) (tlsState, error) {
+	data, validateErr := r.reconcileExternalCertificate(ctx)
+	tls, err := r.loadPreviousTLSSecrets(ctx, data)
+	return tls, errors.Join(validateErr, err)
+}
+
+// notifyPods sets annotationCertificate on the ready pods.
+func (r *tlsReconciler) notifyPods(ctx context.Context, certificate []byte) error {
+	hash := fmt.Sprintf("%x", sha256.Sum256(certificate))[:16]
+	for _, pod := range r.observed.pods {
 		if !isPodReady(pod) || pod.Annotations[annotationCertificate] == hash {
 			continue
 		}
-		if err := rc.writer.Annotate(ctx, pod, annotationCertificate, hash); err != nil {
+		if err := r.writer.Annotate(ctx, pod, annotationCertificate, hash); err != nil {
 			return err
 		}
 	}
@@ -75,111 +98,112 @@ func (rc *reconciliation) reconcileTLS(ctx context.Context) error {
 
 // loadPreviousTLSSecrets handles a change of the Secret in spec.tls. Pods serve the previous
 // certificate until they restart, so the controller also trusts its CA. If the new Secret is
-// unusable, new pods keep mounting the previous one.
-func (rc *reconciliation) loadPreviousTLSSecrets(ctx context.Context) error {
-	if rc.observed.voters == nil {
-		return nil
+// unusable, new pods keep mounting the previous one. data belongs to the Secret in spec.tls.
+func (r *tlsReconciler) loadPreviousTLSSecrets(ctx context.Context, data map[string][]byte) (tlsState, error) {
+	tls := tlsState{data: data}
+	if r.observed.voters == nil {
+		return tls, nil
 	}
-	name, current := render.TLSSecretName(rc.cluster), render.MountedTLSSecret(rc.observed.voters.Spec.Template.Spec)
-	if notAfter, _ := certs.ValidateServing(rc.tls.data, render.ServerName(rc.cluster), rc.now()); current != name && notAfter.IsZero() {
-		old, err := rc.getSecret(ctx, current)
+	name, current := render.TLSSecretName(r.cluster), render.MountedTLSSecret(r.observed.voters.Spec.Template.Spec)
+	if notAfter, _ := certs.ValidateServing(tls.data, render.ServerName(r.cluster), r.now()); current != name && notAfter.IsZero() {
+		old, err := r.getSecret(ctx, current)
 		if err != nil {
-			return client.IgnoreNotFound(err)
+			return tls, client.IgnoreNotFound(err)
 		}
-		rc.tls.data, rc.tls.fallbackSecret, name = old.Data, current, current
+		tls, name = tlsState{data: old.Data, fallbackSecret: current}, current
 	}
-	if rc.tls.data == nil {
-		return nil
+	if tls.data == nil {
+		return tls, nil
 	}
-	for _, pod := range rc.observed.pods {
+	for _, pod := range r.observed.pods {
 		if used := render.MountedTLSSecret(pod.Spec); used != name && used != "" {
-			old, err := rc.getSecret(ctx, used)
+			old, err := r.getSecret(ctx, used)
 			if client.IgnoreNotFound(err) != nil {
-				return err
+				return tls, err
 			}
-			rc.tls.data[certs.CA] = certs.JoinPEM(rc.tls.data[certs.CA], old.Data[certs.CA])
+			tls.data[certs.CA] = certs.JoinPEM(tls.data[certs.CA], old.Data[certs.CA])
 		}
 	}
-	return nil
+	return tls, nil
 }
 
-// reconcileExternalCertificate validates and loads the TLS Secret without modifying it.
-func (rc *reconciliation) reconcileExternalCertificate(ctx context.Context) error {
-	name := render.TLSSecretName(rc.cluster)
-	secret, err := rc.getSecret(ctx, name)
+// reconcileExternalCertificate validates the TLS Secret without modifying it. It returns the Secret's
+// data, or nil if that is unusable.
+func (r *tlsReconciler) reconcileExternalCertificate(ctx context.Context) (map[string][]byte, error) {
+	name := render.TLSSecretName(r.cluster)
+	secret, err := r.getSecret(ctx, name)
 	switch {
 	case apierrors.IsNotFound(err):
-		rc.markFalse(v1alpha1.ConditionTLSReady, reasonSecretMissing,
+		r.markFalse(v1alpha1.ConditionTLSReady, reasonSecretMissing,
 			"Secret %s (spec.tls.secretName) does not exist. Create it with the keys tls.crt, tls.key and ca.crt.", name)
-		return nil
+		return nil, nil
 	case err != nil:
-		return fmt.Errorf("reading Secret %s: %w", name, err)
+		return nil, fmt.Errorf("reading Secret %s: %w", name, err)
 	}
-	notAfter, err := certs.ValidateServing(secret.Data, render.ServerName(rc.cluster), rc.now())
+	notAfter, err := certs.ValidateServing(secret.Data, render.ServerName(r.cluster), r.now())
 	if err != nil {
 		// A running node keeps its loaded certificate, but a restarted node would exit.
-		rc.markFalse(v1alpha1.ConditionTLSReady, reasonSecretInvalid, "Secret %s is invalid: %s. Fix it before any pod restarts.", name, err)
-		if rc.observed.voters != nil || !notAfter.IsZero() {
-			rc.tls.data = secret.Data
+		r.markFalse(v1alpha1.ConditionTLSReady, reasonSecretInvalid, "Secret %s is invalid: %s. Fix it before any pod restarts.", name, err)
+		if r.observed.voters != nil || !notAfter.IsZero() {
+			return secret.Data, nil
 		}
-		return nil
+		return nil, nil
 	}
-	rc.tls.data = secret.Data
-	rc.markTrue(v1alpha1.ConditionTLSReady, reasonCertificateValid,
+	r.markTrue(v1alpha1.ConditionTLSReady, reasonCertificateValid,
 		"The certificate in Secret %s is valid until %s.", name, notAfter.UTC().Format(time.RFC3339))
-	return nil
+	return secret.Data, nil
 }
 
-// reconcileManagedCertificate issues and renews the CA and the serving certificate. The Secrets
-// outlive the OpenBaoCluster because clients trust the CA.
-func (rc *reconciliation) reconcileManagedCertificate(ctx context.Context) error {
-	caSecret, err := rc.getSecretOrEmpty(ctx, render.CASecretName(rc.cluster))
+// reconcileManagedCertificate issues and renews the CA and the serving certificate, and returns the
+// data of the latter. The Secrets outlive the OpenBaoCluster because clients trust the CA.
+func (r *tlsReconciler) reconcileManagedCertificate(ctx context.Context) (map[string][]byte, error) {
+	caSecret, err := r.getSecretOrEmpty(ctx, render.CASecretName(r.cluster))
 	if err != nil {
-		return err
+		return nil, err
 	}
-	serving, err := rc.getSecretOrEmpty(ctx, render.TLSSecretName(rc.cluster))
+	serving, err := r.getSecretOrEmpty(ctx, render.TLSSecretName(r.cluster))
 	if err != nil {
-		return err
+		return nil, err
 	}
 	rotation, parseErr := parseRotationRequest(caSecret)
-	content, replaced, err := certs.EnsureCA(caSecret.Data, rotation, rc.now())
-	if len(caSecret.Data[certs.Cert]) == 0 && rc.writer.Owns(serving) {
+	content, replaced, err := certs.EnsureCA(caSecret.Data, rotation, r.now())
+	if len(caSecret.Data[certs.Cert]) == 0 && r.writer.Owns(serving) {
 		err = errors.New("the CA that clients trust is missing") // Generating a new CA would lock them out.
 	}
 	if err != nil {
-		rc.tls.data = serving.Data // Running nodes still serve this certificate.
-		rc.markFalse(v1alpha1.ConditionTLSReady, reasonSecretInvalid,
+		r.markFalse(v1alpha1.ConditionTLSReady, reasonSecretInvalid,
 			"Secret %s is invalid: %s. Restore it, or delete both it and Secret %s to generate a new "+
 				"CA, which you must then distribute to all clients.", caSecret.Name, err, serving.Name)
-		return nil
+		return serving.Data, nil // Running nodes still serve this certificate.
 	}
 	var annotations map[string]string
 	if replaced && rotation.Requested {
 		annotations = map[string]string{annotationReplaceCA: replaceCADone}
 	}
-	if err := rc.applySecret(ctx, caSecret.Name, corev1.SecretTypeTLS, content, annotations); err != nil {
-		return err
+	if err := r.applySecret(ctx, caSecret.Name, corev1.SecretTypeTLS, content, annotations); err != nil {
+		return nil, err
 	}
-	if rc.tls.data, err = certs.EnsureServing(serving.Data, content, render.ServerNames(rc.cluster), rc.now()); err != nil {
-		return err
+	data, err := certs.EnsureServing(serving.Data, content, render.ServerNames(r.cluster), r.now())
+	if err != nil {
+		return data, err
 	}
-	if err := rc.applySecret(ctx, serving.Name, corev1.SecretTypeTLS, rc.tls.data, nil); err != nil {
-		return err
+	if err := r.applySecret(ctx, serving.Name, corev1.SecretTypeTLS, data, nil); err != nil {
+		return data, err
 	}
 	switch next := certs.NextCAPublishedAt(content); {
 	case parseErr != nil:
-		rc.markFalse(v1alpha1.ConditionTLSReady, reasonSecretInvalid,
+		r.markFalse(v1alpha1.ConditionTLSReady, reasonSecretInvalid,
 			"Annotation %s on Secret %s is not a valid duration, so the CA is not rotated. Set a "+
 				"duration such as 48h, or remove the annotation.", annotationReplaceCA, caSecret.Name)
 	case !next.IsZero():
-		rc.markTrue(v1alpha1.ConditionTLSReady, reasonCARotationPending,
+		r.markTrue(v1alpha1.ConditionTLSReady, reasonCARotationPending,
 			"A CA rotation is pending. Distribute ca.crt from Secret %s to all clients now; it has "+
 				"contained both CAs since %s.", serving.Name, next.UTC().Format(time.RFC3339))
 	default:
-		rc.markTrue(v1alpha1.ConditionTLSReady, reasonCertificateValid,
+		r.markTrue(v1alpha1.ConditionTLSReady, reasonCertificateValid,
 			"The certificate is valid. The CA bundle for clients is ca.crt in Secret %s.", serving.Name)
 	}
-	return nil
+	return data, nil
 }
 
 // getSecretOrEmpty returns the named Secret, or an empty one if it does not exist. It bypasses the

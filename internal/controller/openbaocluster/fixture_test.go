@@ -38,3 +38,9 @@ func (rc *reconciliation) reconcileInitPlan(ctx context.Context) (*render.Desire
 	rc.initPhase = plan.phase
 	return plan.desired, err
 }
+
+// reconcileTLS keeps the step's result for later steps.
+func (rc *reconciliation) reconcileTLS(ctx context.Context) (err error) {
+	rc.tls, err = newTLSReconciler(rc, rc.observed.workloadState).reconcile(ctx)
+	return err
+}

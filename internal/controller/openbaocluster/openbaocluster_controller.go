@@ -107,7 +107,7 @@ type reconciliation struct {
 	cluster  *v1alpha1.OpenBaoCluster
 	writer   *apply.Writer
 	observed observedState
-	// tls is set by reconcileTLS.
+	// tls is the result of the tlsReconciler.
 	tls tlsState
 	// dependents is set by observe.
 	dependents dependentNodes
@@ -191,7 +191,8 @@ func (rc *reconciliation) runSteps(ctx context.Context) error {
 		return err
 	}
 	var errs []error
-	errs = append(errs, rc.reconcileTLS(ctx))
+	rc.tls, err = newTLSReconciler(rc, workloads).reconcile(ctx)
+	errs = append(errs, err)
 	if rc.tls.data == nil && rc.observed.voters == nil {
 		return errors.Join(errs...) // Pods cannot start without a certificate.
 	}
@@ -226,7 +227,8 @@ func (rc *reconciliation) reconcilePaused(ctx context.Context) error {
 	if !rc.cluster.Status.Initialized {
 		return nil
 	}
-	if err := errors.Join(rc.reconcileExternalCertificate(ctx), rc.loadPreviousTLSSecrets(ctx)); err != nil {
+	var err error
+	if rc.tls, err = newTLSReconciler(rc, rc.observed.workloadState).reconcilePaused(ctx); err != nil {
 		return err
 	}
 	rc.observed = rc.connector().observeRaft(ctx, rc.observed.workloadState)
