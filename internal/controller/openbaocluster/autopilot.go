@@ -11,17 +11,15 @@ import (
 // reconcileAutopilot writes spec.autopilot to OpenBao unless an upgrade is in progress or there is
 // no leader. It includes the defaults, because OpenBao ignores zero values and a customized setting
 // could otherwise never be reset.
-func (rc *reconciliation) reconcileAutopilot(ctx context.Context) error {
+func (rc *reconciliation) reconcileAutopilot(ctx context.Context, connector *connector, observed observedState) error {
 	if rc.cluster.Status.Upgrade != nil {
 		return nil
 	}
-	if rc.observed.raft == nil {
-		if rc.observed = rc.connector().observeRaft(ctx, rc.observed.workloadState); rc.observed.raft == nil {
-			rc.requeueSoon()
-			return nil
-		}
+	if observed.raft == nil {
+		rc.requeueSoon()
+		return nil
 	}
-	leader, err := rc.connector().newLeaderClient(ctx, rc.observed)
+	leader, err := connector.newLeaderClient(ctx, observed)
 	if err != nil {
 		return err
 	}

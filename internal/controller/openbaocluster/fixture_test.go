@@ -44,3 +44,7 @@ func (rc *reconciliation) reconcileTLS(ctx context.Context) (err error) {
 	rc.tls, err = newTLSReconciler(rc, rc.observed.workloadState).reconcile(ctx)
 	return err
 }
+
+func (rc *reconciliation) policies() *policyReconciler {
+	return newPolicyReconciler(rc, rc.connector(), rc.observed)
+}

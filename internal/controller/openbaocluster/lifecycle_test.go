@@ -76,7 +76,7 @@ func newDeniedFixture(t *testing.T) nodeFixture {
 func TestPoliciesAreRestoredWithoutRaftState(t *testing.T) {
 	g, f := gomega.NewWithT(t), newDeniedFixture(t)
 	writes := f.recordOpenBaoWrites(t, respondWith(`{"data":{"policy":""}}`))
-	f.reconcilePolicies(t.Context())
+	f.policies().reconcile(t.Context())
 	var paths []string
 	for _, write := range writes() {
 		paths = append(paths, write.path)
@@ -98,7 +98,7 @@ func TestPolicyLoginFailureIsReportedAndRetried(t *testing.T) {
 		logins  int32
 	}{{0, 1}, {5*time.Minute - time.Second, 1}, {5 * time.Minute, 2}} {
 		f.now = func() time.Time { return start.Add(step.elapsed) }
-		f.reconcilePolicies(t.Context())
+		f.policies().reconcile(t.Context())
 		f.expectCondition(t, v1alpha1.ConditionPoliciesReady, metav1.ConditionFalse, reasonControllerUnauthorized)
 		g.Expect(logins.Load()).To(gomega.Equal(step.logins), "after %s", step.elapsed)
 	}
@@ -106,7 +106,7 @@ func TestPolicyLoginFailureIsReportedAndRetried(t *testing.T) {
 	// A repaired login ends the delay.
 	f.observed.raft, f.observed.raftErr = &api.AutopilotState{Leader: f.pod.Name}, nil
 	f.recordOpenBaoWrites(t, respondWith(`{"data":{"policy":""}}`))
-	f.reconcilePolicies(t.Context())
+	f.policies().reconcile(t.Context())
 	f.expectCondition(t, v1alpha1.ConditionPoliciesReady, metav1.ConditionTrue, reasonPoliciesVerified)
 }
 

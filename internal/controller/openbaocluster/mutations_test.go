@@ -263,7 +263,7 @@ func TestOnlyModifiedPolicyIsRestored(t *testing.T) {
 	writes := f.recordOpenBaoWrites(t, func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprintf(w, `{"data":{"policy":%q}}`, policies[r.URL.Path[len("/v1/sys/policies/acl/"):]])
 	})
-	f.reconcilePolicies(ctx)
+	f.policies().reconcile(ctx)
 	f.expectCondition(t, v1alpha1.ConditionPoliciesReady, metav1.ConditionTrue, reasonPoliciesVerified)
 	g.Expect(writes()).To(gomega.HaveLen(1))
 	g.Expect(writes()[0].path).To(gomega.Equal("/v1/sys/policies/acl/" + snapshotPolicyName))
@@ -276,7 +276,7 @@ func TestAutopilotUpdateIsLogged(t *testing.T) {
 	writes := f.recordOpenBaoWrites(t, respondWith(`{"data":{"min_quorum":3}}`))
 	for _, replicas := range []int32{3, 5} { // Only the second value differs from OpenBao's.
 		f.cluster.Spec.Replicas = replicas
-		g.Expect(f.reconcileAutopilot(ctx)).To(gomega.Succeed())
+		g.Expect(f.reconcileAutopilot(ctx, f.connector(), f.observed)).To(gomega.Succeed())
 	}
 	g.Expect(writes()).To(gomega.HaveLen(1))
 	goldentest.Check(t, "testdata/logs/autopilot.txt", readLog())

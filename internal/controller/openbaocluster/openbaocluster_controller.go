@@ -209,8 +209,11 @@ func (rc *reconciliation) runSteps(ctx context.Context) error {
 	}
 	// The previous step may have just completed initialization.
 	if rc.cluster.Status.Initialized && !rc.steppedDown {
-		errs = append(errs, rc.reconcileAutopilot(ctx))
-		rc.reconcilePolicies(ctx)
+		if needsRaftObservation(rc.cluster, rc.observed) {
+			rc.observed = rc.connector().observeRaft(ctx, rc.observed.workloadState)
+		}
+		errs = append(errs, rc.reconcileAutopilot(ctx, rc.connector(), rc.observed))
+		newPolicyReconciler(rc, rc.connector(), rc.observed).reconcile(ctx)
 		errs = append(errs, newBackupReconciler(rc, rc.tls, rc.observed).reconcile(ctx))
 		isSpecUsable := seal != nil && rc.upgradeBlocked == nil && !rc.revisions.isUnproven()
 		errs = append(errs, newDrillReconciler(rc, rc.connector(), rc.observed, isSpecUsable).reconcile(ctx))
@@ -236,6 +239,13 @@ func (rc *reconciliation) reconcilePaused(ctx context.Context) error {
 	rc.setRaftStatus(decide.Step{Converged: true}) // No change is planned while the cluster is paused.
 	_, sealErr := newSealValidator(rc, rc.observed.workloadState).reconcile(ctx)
 	return errors.Join(sealErr, rc.reconcilePrerequisites(ctx), newBackupReconciler(rc, rc.tls, rc.observed).reconcile(ctx))
+}
+
+// needsRaftObservation reports whether to query the nodes before the steps that need a leader.
+// Autopilot makes another attempt to find one, except during an upgrade. The policies need one
+// attempt, which is missing if initialization has just completed or the workloads failed early.
+func needsRaftObservation(c *v1alpha1.OpenBaoCluster, observed observedState) bool {
+	return observed.raft == nil && (c.Status.Upgrade == nil || c.Spec.ReconcilePolicies && observed.health == nil)
 }
 
 // requeueSoon schedules the next reconciliation within pollInterval.

@@ -156,7 +156,7 @@ func TestFutureTimestampDoesNotDelayPolicyVerification(t *testing.T) {
 			Revision:     digest(renderApprovalPolicy(rc.managedPolicies())),
 			LastVerified: new(metav1.NewTime(time.Now().Add(ahead))),
 		}
-		rc.reconcilePolicies(t.Context())
+		rc.policies().reconcile(t.Context())
 		if got := findCondition(c.Status.Conditions, v1alpha1.ConditionPoliciesReady).Status != ""; got != want {
 			t.Errorf("lastVerified %s ahead: verification attempted = %t, want %t", ahead, got, want)
 		}

@@ -60,21 +60,32 @@ func renderApprovalPolicy(policies map[string]string) string {
 	return strings.Join(blocks, "\n")
 }
 
-// reconcilePolicies periodically restores the managed policies and reports the result in the
+// policyReconciler keeps the managed policies in OpenBao equal to their approved text.
+type policyReconciler struct {
+	*reconciliation
+	connector *connector
+	observed  observedState
+}
+
+func newPolicyReconciler(rc *reconciliation, connector *connector, observed observedState) *policyReconciler {
+	return &policyReconciler{reconciliation: rc, connector: connector, observed: observed}
+}
+
+// reconcile periodically restores the managed policies and reports the result in the
 // status. It runs even if earlier steps failed, because a restricted provider policy can cause a
 // control-plane outage.
-func (rc *reconciliation) reconcilePolicies(ctx context.Context) {
-	c := rc.cluster
+func (r *policyReconciler) reconcile(ctx context.Context) {
+	c := r.cluster
 	if !c.Spec.ReconcilePolicies {
 		c.Status.Policies = nil
-		rc.removeCondition(v1alpha1.ConditionPoliciesReady)
+		r.removeCondition(v1alpha1.ConditionPoliciesReady)
 		return
 	}
-	node := rc.newPolicyClient(ctx)
+	node := r.newPolicyClient(ctx)
 	if node == nil {
 		return // The Available condition reports the cause.
 	}
-	desired := rc.managedPolicies()
+	desired := r.managedPolicies()
 	revision := digest(renderApprovalPolicy(desired))
 	s := v1alpha1.PoliciesStatus{}
 	if c.Status.Policies != nil {
@@ -84,24 +95,24 @@ func (rc *reconciliation) reconcilePolicies(ctx context.Context) {
 	loginFailed := findCondition(c.Status.Conditions, v1alpha1.ConditionPoliciesReady).Reason == reasonControllerUnauthorized
 	switch {
 	case s.Revision != revision: // The desired policies changed, so verify them immediately.
-	case loginFailed && rc.observed.raft != nil: // Reading the Raft state proved that the login works again.
+	case loginFailed && r.observed.raft != nil: // Reading the Raft state proved that the login works again.
 	case s.RetryAfter != nil:
 		due = s.RetryAfter.Time
 	case s.LastVerified != nil:
 		due = s.LastVerified.Add(policyVerifyInterval)
 	}
-	if wait := due.Sub(rc.now()); wait > 0 && wait <= policyVerifyInterval { // A longer wait indicates clock skew.
-		rc.requeueAfter = min(rc.requeueAfter, wait)
+	if wait := due.Sub(r.now()); wait > 0 && wait <= policyVerifyInterval { // A longer wait indicates clock skew.
+		r.requeueAfter = min(r.requeueAfter, wait)
 		return
 	}
 	observed, err := restorePolicies(ctx, node, desired)
 	s = v1alpha1.PoliciesStatus{Revision: revision, Observed: observed, LastVerified: s.LastVerified}
 	if err == nil {
-		s.LastVerified = &metav1.Time{Time: rc.now()}
-		rc.markTrue(v1alpha1.ConditionPoliciesReady, reasonPoliciesVerified, "All %d managed policies match the approved text.", len(desired))
+		s.LastVerified = &metav1.Time{Time: r.now()}
+		r.markTrue(v1alpha1.ConditionPoliciesReady, reasonPoliciesVerified, "All %d managed policies match the approved text.", len(desired))
 	} else {
-		s.RetryAfter = &metav1.Time{Time: rc.now().Add(policyRetryDelay(err))}
-		rc.markPolicyFailure(err)
+		s.RetryAfter = &metav1.Time{Time: r.now().Add(policyRetryDelay(err))}
+		r.markPolicyFailure(err)
 	}
 	c.Status.Policies = &s
 }
@@ -109,37 +120,34 @@ func (rc *reconciliation) reconcilePolicies(ctx context.Context) {
 // newPolicyClient returns a client for the leader or, if the leader is unknown, for a ready voter,
 // which forwards writes. Finding the leader requires one of the policies that may need restoring. It
 // returns nil while OpenBao is unavailable.
-func (rc *reconciliation) newPolicyClient(ctx context.Context) *api.Client {
-	if rc.observed.raft == nil && rc.observed.health == nil { // An earlier step failed before it observed OpenBao.
-		rc.observed = rc.connector().observeRaft(ctx, rc.observed.workloadState)
-	}
+func (r *policyReconciler) newPolicyClient(ctx context.Context) *api.Client {
 	var pods []string
 	switch {
-	case rc.observed.raft != nil:
-		pods = []string{rc.observed.raft.Leader}
-	case isPermanentError(rc.observed.raftErr):
-		pods = rc.observed.readyVotersActiveFirst()
+	case r.observed.raft != nil:
+		pods = []string{r.observed.raft.Leader}
+	case isPermanentError(r.observed.raftErr):
+		pods = r.observed.readyVotersActiveFirst()
 	}
 	for _, pod := range pods {
-		if node, err := rc.connector().newAuthenticatedClient(ctx, rc.observed, pod); err == nil {
+		if node, err := r.connector.newAuthenticatedClient(ctx, r.observed, pod); err == nil {
 			return node
 		}
 	}
 	return nil
 }
 
-func (rc *reconciliation) markPolicyFailure(err error) {
+func (r *policyReconciler) markPolicyFailure(err error) {
 	switch {
 	case errors.Is(err, errLoginFailed) && isPermanentError(err):
-		rc.markFalse(v1alpha1.ConditionPoliciesReady, reasonControllerUnauthorized,
+		r.markFalse(v1alpha1.ConditionPoliciesReady, reasonControllerUnauthorized,
 			"The policies cannot be verified: %s. See docs/openbao/troubleshoot.md.", formatError(err))
 	case isUnauthorized(err):
-		rc.markFalse(v1alpha1.ConditionPoliciesReady, reasonApprovalMissing,
+		r.markFalse(v1alpha1.ConditionPoliciesReady, reasonApprovalMissing,
 			"%s. An administrator must review approval.hcl. To approve: kubectl -n %s get "+
 				"configmap %s-config -o jsonpath='{.data.approval\\.hcl}' | bao policy write %s -.",
-			formatError(err), rc.cluster.Namespace, rc.cluster.Name, approvalPolicyName)
+			formatError(err), r.cluster.Namespace, r.cluster.Name, approvalPolicyName)
 	default:
-		rc.markFalse(v1alpha1.ConditionPoliciesReady, reasonPoliciesNotVerified, "%s. The controller will retry.", formatError(err))
+		r.markFalse(v1alpha1.ConditionPoliciesReady, reasonPoliciesNotVerified, "%s. The controller will retry.", formatError(err))
 	}
 }
 
