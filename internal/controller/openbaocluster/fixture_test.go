@@ -48,3 +48,7 @@ func (rc *reconciliation) reconcileTLS(ctx context.Context) (err error) {
 func (rc *reconciliation) policies() *policyReconciler {
 	return newPolicyReconciler(rc, rc.connector(), rc.observed)
 }
+
+func (rc *reconciliation) prerequisites() *prerequisiteReconciler {
+	return newPrerequisiteReconciler(rc, rc.tls, rc.observed)
+}

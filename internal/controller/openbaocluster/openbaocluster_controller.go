@@ -220,7 +220,7 @@ func (rc *reconciliation) runSteps(ctx context.Context) error {
 		if seal != nil {
 			errs = append(errs, newSealReconciler(rc, rc.tls, rc.observed, *seal, rc.rolledOut).reconcile(ctx))
 		}
-		errs = append(errs, rc.reconcilePrerequisites(ctx))
+		errs = append(errs, newPrerequisiteReconciler(rc, rc.tls, rc.observed).reconcile(ctx))
 	}
 	return errors.Join(errs...)
 }
@@ -238,7 +238,7 @@ func (rc *reconciliation) reconcilePaused(ctx context.Context) error {
 	rc.cluster.Status.Members = rc.observed.members()
 	rc.setRaftStatus(decide.Step{Converged: true}) // No change is planned while the cluster is paused.
 	_, sealErr := newSealValidator(rc, rc.observed.workloadState).reconcile(ctx)
-	return errors.Join(sealErr, rc.reconcilePrerequisites(ctx), newBackupReconciler(rc, rc.tls, rc.observed).reconcile(ctx))
+	return errors.Join(sealErr, newPrerequisiteReconciler(rc, rc.tls, rc.observed).reconcile(ctx), newBackupReconciler(rc, rc.tls, rc.observed).reconcile(ctx))
 }
 
 // needsRaftObservation reports whether to query the nodes before the steps that need a leader.

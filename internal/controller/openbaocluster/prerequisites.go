@@ -70,41 +70,52 @@ func (rc *reconciliation) checkStorageClass(ctx context.Context) (*initWait, err
 	return nil, nil
 }
 
-// reconcilePrerequisites sets status.certificates and the PrerequisitesMet condition of an initialized
-// cluster.
-func (rc *reconciliation) reconcilePrerequisites(ctx context.Context) error {
-	adminExpiry, adminErr := rc.readAdminCAExpiry(ctx)
-	if err := rc.recordCertificates(ctx, adminExpiry); err != nil {
+// prerequisiteReconciler watches the certificates and the StorageClass of an initialized cluster.
+type prerequisiteReconciler struct {
+	*reconciliation
+	tls       tlsState
+	connector *connector
+	observed  observedState
+}
+
+func newPrerequisiteReconciler(rc *reconciliation, tls tlsState, observed observedState) *prerequisiteReconciler {
+	return &prerequisiteReconciler{reconciliation: rc, tls: tls, connector: newConnector(rc, tls), observed: observed}
+}
+
+// reconcile sets status.certificates and the PrerequisitesMet condition.
+func (r *prerequisiteReconciler) reconcile(ctx context.Context) error {
+	adminExpiry, adminErr := r.readAdminCAExpiry(ctx)
+	if err := r.recordCertificates(ctx, adminExpiry); err != nil {
 		return err
 	}
-	problem, err := rc.checkStorageClass(ctx)
+	problem, err := r.checkStorageClass(ctx)
 	if err != nil {
 		return err
 	}
 	if problem == nil {
-		problem = rc.checkCAExpiry()
+		problem = r.checkCAExpiry()
 	}
 	switch {
 	case problem != nil:
-		rc.markFalse(v1alpha1.ConditionPrerequisitesMet, problem.reason, "%s", problem.message)
+		r.markFalse(v1alpha1.ConditionPrerequisitesMet, problem.reason, "%s", problem.message)
 	case adminErr != nil:
-		rc.setCondition(v1alpha1.ConditionPrerequisitesMet, metav1.ConditionUnknown, reasonPending,
+		r.setCondition(v1alpha1.ConditionPrerequisitesMet, metav1.ConditionUnknown, reasonPending,
 			"The administrator CA cannot be read from OpenBao: %s.", formatError(adminErr))
 	default:
-		rc.markTrue(v1alpha1.ConditionPrerequisitesMet, reasonPrerequisitesMet,
+		r.markTrue(v1alpha1.ConditionPrerequisitesMet, reasonPrerequisitesMet,
 			"No StorageClass is missing, and no CA in status.certificates is about to expire.")
 	}
 	return nil
 }
 
-func (rc *reconciliation) checkCAExpiry() *initWait {
+func (r *prerequisiteReconciler) checkCAExpiry() *initWait {
 	for _, ca := range []struct{ name, consequence string }{
 		{certificateCA, "clients cannot connect"},
 		{certificateAdminCA, "administrators cannot log in with certificates"},
 		{certificateSealCA, "OpenBao cannot unseal"},
 		{certificateS3CA, "backups fail"},
 	} {
-		if expiry := rc.recordedExpiry(ca.name); !expiry.IsZero() && expiry.Sub(rc.now()) < minCAValidity {
+		if expiry := r.recordedExpiry(ca.name); !expiry.IsZero() && expiry.Sub(r.now()) < minCAValidity {
 			return newInitWait(reasonCAExpiring, "Certificate %s is valid only until %s, after which %s. Replace it; see docs/openbao/tls.md.",
 				ca.name, expiry.UTC().Format(time.RFC3339), ca.consequence)
 		}
@@ -112,32 +123,32 @@ func (rc *reconciliation) checkCAExpiry() *initWait {
 	return nil
 }
 
-func (rc *reconciliation) recordCertificates(ctx context.Context, adminExpiry time.Time) error {
+func (r *prerequisiteReconciler) recordCertificates(ctx context.Context, adminExpiry time.Time) error {
 	var certificates []v1alpha1.CertificateStatus
 	add := func(name string, expiry time.Time) {
 		if !expiry.IsZero() {
 			certificates = append(certificates, v1alpha1.CertificateStatus{Name: name, NotAfter: metav1.NewTime(expiry)})
 		}
 	}
-	leafExpiry, caExpiry := certs.ServingExpiry(rc.tls.data, rc.now())
+	leafExpiry, caExpiry := certs.ServingExpiry(r.tls.data, r.now())
 	add(certificateServing, leafExpiry)
 	add(certificateCA, caExpiry)
 	add(certificateAdminCA, adminExpiry)
-	if rc.cluster.Spec.TLS.Mode != v1alpha1.TLSSecret {
-		secret, err := rc.getSecretOrEmpty(ctx, render.CASecretName(rc.cluster))
+	if r.cluster.Spec.TLS.Mode != v1alpha1.TLSSecret {
+		secret, err := r.getSecretOrEmpty(ctx, render.CASecretName(r.cluster))
 		if err != nil {
 			return err
 		}
 		add(certificateNextCA, certs.NextCAExpiry(secret.Data))
 	}
-	for _, ca := range listExternalCAs(&rc.cluster.Spec) {
-		secret, err := rc.getSecretOrEmpty(ctx, ca.secretName)
+	for _, ca := range listExternalCAs(&r.cluster.Spec) {
+		secret, err := r.getSecretOrEmpty(ctx, ca.secretName)
 		if err != nil {
 			return err
 		}
 		add(ca.name, certs.LatestExpiry(secret.Data[certs.CA]))
 	}
-	rc.cluster.Status.Certificates = certificates
+	r.cluster.Status.Certificates = certificates
 	return nil
 }
 
@@ -155,8 +166,8 @@ func listExternalCAs(spec *v1alpha1.OpenBaoClusterSpec) []externalCA {
 	return cas
 }
 
-func (rc *reconciliation) recordedExpiry(name string) time.Time {
-	for _, certificate := range rc.cluster.Status.Certificates {
+func (r *prerequisiteReconciler) recordedExpiry(name string) time.Time {
+	for _, certificate := range r.cluster.Status.Certificates {
 		if certificate.Name == name {
 			return certificate.NotAfter.Time
 		}
@@ -166,12 +177,12 @@ func (rc *reconciliation) recordedExpiry(name string) time.Time {
 
 // readAdminCAExpiry queries OpenBao, because the Secret matters only during initialization. It returns
 // the zero time if there is no such CA, and the recorded time if OpenBao cannot be queried.
-func (rc *reconciliation) readAdminCAExpiry(ctx context.Context) (time.Time, error) {
-	recorded := rc.recordedExpiry(certificateAdminCA)
-	if rc.observed.raft == nil {
+func (r *prerequisiteReconciler) readAdminCAExpiry(ctx context.Context) (time.Time, error) {
+	recorded := r.recordedExpiry(certificateAdminCA)
+	if r.observed.raft == nil {
 		return recorded, nil
 	}
-	leader, err := rc.connector().newLeaderClient(ctx, rc.observed)
+	leader, err := r.connector.newLeaderClient(ctx, r.observed)
 	if err != nil {
 		return recorded, err
 	}

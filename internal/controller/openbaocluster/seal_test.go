@@ -352,7 +352,7 @@ func TestPrerequisitesAreRecheckedAfterInitialization(t *testing.T) {
 	f := newSealFixture(t)
 	expect := func(status metav1.ConditionStatus, reason string, details ...string) {
 		t.Helper()
-		f.must(f.reconcilePrerequisites(t.Context()))
+		f.must(f.prerequisites().reconcile(t.Context()))
 		f.expectCondition(t, v1alpha1.ConditionPrerequisitesMet, status, reason, details...)
 	}
 	expect(metav1.ConditionTrue, reasonPrerequisitesMet)
@@ -388,7 +388,7 @@ func TestExpiringExternalCAsAreReported(t *testing.T) {
 	} {
 		secret := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Name: "external"}, Data: map[string][]byte{certs.CA: expiring[certs.Cert]}}
 		rc := newTestReconciliation(t, &v1alpha1.OpenBaoCluster{Spec: spec}, secret)
-		if err := rc.reconcilePrerequisites(t.Context()); err != nil {
+		if err := rc.prerequisites().reconcile(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		rc.expectCondition(t, v1alpha1.ConditionPrerequisitesMet, metav1.ConditionFalse, reasonCAExpiring, name)
