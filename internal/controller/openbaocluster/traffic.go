@@ -14,33 +14,44 @@ import (
 	"github.com/baokms/baokms/internal/controller/openbaocluster/render"
 )
 
-// reconcileTraffic labels the pods that may serve clients and sets the inputs of the
+// trafficReconciler decides which pods receive traffic from clients and from other nodes.
+type trafficReconciler struct {
+	*reconciliation
+	observed observedState
+	phase    initPhase
+}
+
+func newTrafficReconciler(rc *reconciliation, observed observedState, phase initPhase) *trafficReconciler {
+	return &trafficReconciler{reconciliation: rc, observed: observed, phase: phase}
+}
+
+// reconcile labels the pods that may serve clients and sets the inputs of the
 // NetworkPolicies and the disruption budget in desired.
-func (rc *reconciliation) reconcileTraffic(ctx context.Context, desired *render.DesiredState) error {
-	account, err := rc.tokenSource.serviceAccount(ctx)
+func (r *trafficReconciler) reconcile(ctx context.Context, desired *render.DesiredState) error {
+	account, err := r.tokenSource.serviceAccount(ctx)
 	if err != nil {
 		return err
 	}
 	desired.ControllerNamespace = account.Namespace
 
-	for name, serving := range decide.SelectEndpoints(rc.observedEndpoints(), rc.observed.hasHealthyQuorum()) {
-		if err := rc.setServingLabel(ctx, name, serving); err != nil {
+	for name, serving := range decide.SelectEndpoints(r.observedEndpoints(), r.observed.hasHealthyQuorum()) {
+		if err := r.setServingLabel(ctx, name, serving); err != nil {
 			return err
 		}
 		if !serving {
 			desired.Excluded = append(desired.Excluded, name)
-		} else if !rc.observed.hasJoined(name) { // The membership is unknown, for example because the status was lost.
+		} else if !r.observed.hasJoined(name) { // The membership is unknown, for example because the status was lost.
 			desired.Members = append(desired.Members, name)
 		}
 	}
-	for _, member := range rc.cluster.Status.Members {
-		if rc.observed.hasJoined(member.Name) && !rc.observed.isAboutToBeEmptied(member.Name) {
+	for _, member := range r.cluster.Status.Members {
+		if r.observed.hasJoined(member.Name) && !r.observed.isAboutToBeEmptied(member.Name) {
 			desired.Members = append(desired.Members, member.Name)
 		}
 	}
 	slices.Sort(desired.Members)
 	slices.Sort(desired.Excluded)
-	return rc.deleteDisabledNetworkPolicies(ctx)
+	return r.deleteDisabledNetworkPolicies(ctx)
 }
 
 // isAboutToBeEmptied reports whether a member's next pod will have an empty volume.
@@ -49,15 +60,15 @@ func (w workloadState) isAboutToBeEmptied(name string) bool {
 	return !pvc.DeletionTimestamp.IsZero() && (pod == nil || !pod.DeletionTimestamp.IsZero())
 }
 
-func (rc *reconciliation) observedEndpoints() map[string]decide.Endpoint {
+func (r *trafficReconciler) observedEndpoints() map[string]decide.Endpoint {
 	endpoints := map[string]decide.Endpoint{}
-	for name, pod := range rc.observed.pods {
+	for name, pod := range r.observed.pods {
 		endpoints[name] = decide.Endpoint{
-			Identity: rc.observed.podIdentity(name),
+			Identity: r.observed.podIdentity(name),
 			Ready:    isPodReady(pod),
-			Serving:  pod.Labels[render.LabelServing] != "false" && rc.initPhase != initNewCluster,
-			Joined:   rc.observed.hasJoined(name),
-			Healthy:  rc.observed.isHealthyPeer(name),
+			Serving:  pod.Labels[render.LabelServing] != "false" && r.phase != initNewCluster,
+			Joined:   r.observed.hasJoined(name),
+			Healthy:  r.observed.isHealthyPeer(name),
 		}
 	}
 	return endpoints
@@ -83,24 +94,24 @@ func (o observedState) hasHealthyQuorum() bool {
 	return healthy > len(o.raft.Voters)/2
 }
 
-func (rc *reconciliation) setServingLabel(ctx context.Context, name string, serving bool) error {
-	pod, value := rc.observed.pods[name], strconv.FormatBool(serving)
+func (r *trafficReconciler) setServingLabel(ctx context.Context, name string, serving bool) error {
+	pod, value := r.observed.pods[name], strconv.FormatBool(serving)
 	if pod.Labels[render.LabelServing] == value || !pod.DeletionTimestamp.IsZero() {
 		return nil
 	}
-	err := rc.writer.Merge(ctx, pod, map[string]any{"metadata": map[string]any{"labels": map[string]any{render.LabelServing: value}}})
+	err := r.writer.Merge(ctx, pod, map[string]any{"metadata": map[string]any{"labels": map[string]any{render.LabelServing: value}}})
 	if apierrors.IsConflict(err) || apierrors.IsNotFound(err) {
 		return nil // The concurrent change triggers another reconciliation.
 	}
 	return err
 }
 
-func (rc *reconciliation) deleteDisabledNetworkPolicies(ctx context.Context) error {
-	if !rc.cluster.Spec.NetworkPolicy.Disabled {
+func (r *trafficReconciler) deleteDisabledNetworkPolicies(ctx context.Context) error {
+	if !r.cluster.Spec.NetworkPolicy.Disabled {
 		return nil
 	}
-	for _, name := range render.NetworkPolicyNames(rc.cluster) {
-		if err := rc.deleteIfOwned(ctx, &networkingv1.NetworkPolicy{}, name); err != nil {
+	for _, name := range render.NetworkPolicyNames(r.cluster) {
+		if err := r.deleteIfOwned(ctx, &networkingv1.NetworkPolicy{}, name); err != nil {
 			return err
 		}
 	}

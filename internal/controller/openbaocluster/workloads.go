@@ -37,7 +37,7 @@ func (rc *reconciliation) reconcileWorkloads(ctx context.Context) error {
 		rc.observed = rc.connector().observeRaft(ctx, rc.observed.workloadState)
 		rc.cluster.Status.Members = rc.observed.members()
 	}
-	if err := rc.reconcileTraffic(ctx, desired); err != nil {
+	if err := newTrafficReconciler(rc, rc.observed, plan.phase).reconcile(ctx, desired); err != nil {
 		return err
 	}
 	effective, err := rc.reconcileVersion(ctx)
