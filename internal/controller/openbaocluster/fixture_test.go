@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/baokms/baokms/api/v1alpha1"
 	"github.com/baokms/baokms/internal/controller/openbaocluster/render"
 )
 
@@ -51,4 +52,11 @@ func (rc *reconciliation) policies() *policyReconciler {
 
 func (rc *reconciliation) prerequisites() *prerequisiteReconciler {
 	return newPrerequisiteReconciler(rc, rc.tls, rc.observed)
+}
+
+// reconcileUpgrade returns the effective cluster and keeps the reason for a blocked upgrade.
+func (rc *reconciliation) reconcileUpgrade(ctx context.Context) (*v1alpha1.OpenBaoCluster, error) {
+	decision, err := newUpgradeReconciler(rc, rc.tls, rc.observed).reconcile(ctx)
+	rc.upgradeBlocked = decision.blocked
+	return decision.effective, err
 }

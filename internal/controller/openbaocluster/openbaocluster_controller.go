@@ -113,7 +113,7 @@ type reconciliation struct {
 	dependents dependentNodes
 	// initPhase is set by reconcileWorkloads.
 	initPhase initPhase
-	// upgradeBlocked is set by reconcileUpgrade if the version in the spec cannot be rolled out.
+	// upgradeBlocked is set by reconcileWorkloads if the version in the spec cannot be rolled out.
 	upgradeBlocked error
 	// revisions is set by reconcileRevisions.
 	revisions revisions

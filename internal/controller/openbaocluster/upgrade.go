@@ -14,68 +14,100 @@ import (
 	"github.com/baokms/baokms/internal/controller/openbaocluster/render"
 )
 
+// upgradeDecision selects the version and image that new pods may run.
+type upgradeDecision struct {
+	// effective is the cluster with the version and image of the spec once the rollout may proceed,
+	// and with the deployed ones until then.
+	effective *v1alpha1.OpenBaoCluster
+	// blocked is the reason why the version in the spec cannot be rolled out, if any.
+	blocked error
+}
+
+// upgradeReconciler decides when the rollout of a new version or image may start.
+type upgradeReconciler struct {
+	*reconciliation
+	tls      tlsState
+	observed observedState
+}
+
+func newUpgradeReconciler(rc *reconciliation, tls tlsState, observed observedState) *upgradeReconciler {
+	return &upgradeReconciler{reconciliation: rc, tls: tls, observed: observed}
+}
+
+// reconcile returns the version and image that new pods may run.
+func (r *upgradeReconciler) reconcile(ctx context.Context) (upgradeDecision, error) {
+	switch {
+	case r.cluster.Status.Initialized:
+		return r.reconcileUpgrade(ctx)
+	case r.observed.voters != nil && r.observed.hasReadyVoter():
+		// A version change cannot be validated as an upgrade until status.initialized is set.
+		return upgradeDecision{effective: r.observed.withDeployedVersion()}, nil
+	}
+	return upgradeDecision{effective: r.cluster}, nil
+}
+
 // reconcileUpgrade validates a version or image change, records it in status.upgrade and takes the
-// pre-upgrade snapshot. It returns the cluster with the version and image that new pods may run:
-// those of the spec once the rollout may proceed, and the deployed ones until then.
+// pre-upgrade snapshot.
 //
 // The upgrade is recorded one reconciliation before any object changes, so that a restarted
 // controller can resume it.
-func (rc *reconciliation) reconcileUpgrade(ctx context.Context) (*v1alpha1.OpenBaoCluster, error) {
-	c := rc.cluster
-	if rc.observed.isSpecVersionDeployed() || rc.observed.isRollback() {
-		return c, nil
+func (r *upgradeReconciler) reconcileUpgrade(ctx context.Context) (upgradeDecision, error) {
+	c := r.cluster
+	proceed := upgradeDecision{effective: c}
+	if r.observed.isSpecVersionDeployed() || r.observed.isRollback() {
+		return proceed, nil
 	}
-	deployed, inProgress := rc.observed.withDeployedVersion(), c.Status.Upgrade
-	current := deployed.Spec.Version
+	hold, inProgress := upgradeDecision{effective: r.observed.withDeployedVersion()}, c.Status.Upgrade
+	current := hold.effective.Spec.Version
 	// The StatefulSet may have just been scaled down manually. The range is the same for any revision.
-	old := rc.observed.membershipState(revisions{}, "").RequiredRange()
+	old := r.observed.membershipState(revisions{}, "").RequiredRange()
 	request := decide.Upgrade{
-		From:         cmp.Or(rc.observed.dataVersion(), current),
+		From:         cmp.Or(r.observed.dataVersion(), current),
 		To:           c.Spec.Version,
 		Voters:       old.Size,
 		Image:        c.Spec.Image,
-		AcceptOutage: c.Spec.Upgrade.AcceptOutage || rc.observed.findPod(rc.observed.hasWrongVersion) != nil, // A correction needs no consent.
+		AcceptOutage: c.Spec.Upgrade.AcceptOutage || r.observed.findPod(r.observed.hasWrongVersion) != nil, // A correction needs no consent.
 		SealHCL:      c.Spec.Seal.HCL,
 	}
 	if err := request.Validate(); err != nil {
-		rc.upgradeBlocked = fmt.Errorf("the cluster remains at OpenBao %s: %w", current, err)
-		return deployed, nil
+		hold.blocked = fmt.Errorf("the cluster remains at OpenBao %s: %w", current, err)
+		return hold, nil
 	}
 	if inProgress != nil && inProgress.To == c.Spec.Version {
 		// Skip the snapshot if the rollout has already started, or if only the image changes and
 		// there is no leader: the new image may be the fix for the outage.
-		if c.Spec.Snapshots == nil || current != inProgress.From || current == inProgress.To && rc.observed.raft == nil {
-			return c, nil
+		if c.Spec.Snapshots == nil || current != inProgress.From || current == inProgress.To && r.observed.raft == nil {
+			return proceed, nil
 		}
-		if rc.observed.raft == nil {
-			return deployed, nil
+		if r.observed.raft == nil {
+			return hold, nil
 		}
-		for _, pod := range rc.observed.pods { // The Job cannot verify a pod that still uses the previous TLS Secret.
-			if render.MountedTLSSecret(pod.Spec) != render.TLSSecretName(rc.tls.withEffectiveSecret(c)) {
-				rc.requeueSoon()
-				return deployed, nil
+		for _, pod := range r.observed.pods { // The Job cannot verify a pod that still uses the previous TLS Secret.
+			if render.MountedTLSSecret(pod.Spec) != render.TLSSecretName(r.tls.withEffectiveSecret(c)) {
+				r.requeueSoon()
+				return hold, nil
 			}
 		}
-		job, err := rc.ensureSnapshotJob(ctx, rc.tls, inProgress.Snapshot)
+		job, err := r.ensureSnapshotJob(ctx, r.tls, inProgress.Snapshot)
 		if err != nil {
-			return deployed, err
+			return hold, err
 		}
 		finishedAt, succeeded := jobResult(job)
 		if succeeded {
-			return c, nil
+			return proceed, nil
 		}
 		if finishedAt.IsZero() {
-			rc.requeueSoon()
+			r.requeueSoon()
 		} else {
-			rc.upgradeBlocked = fmt.Errorf("the cluster remains at OpenBao %s: the pre-upgrade snapshot failed; "+
+			hold.blocked = fmt.Errorf("the cluster remains at OpenBao %s: the pre-upgrade snapshot failed; "+
 				"inspect Job %s, then delete it to retry", current, job.Name)
 		}
-		return deployed, nil
+		return hold, nil
 	}
-	rc.requeueSoon()
+	r.requeueSoon()
 	if inProgress != nil { // The target version changed during the upgrade.
 		inProgress.To = c.Spec.Version
-		return deployed, nil
+		return hold, nil
 	}
 	next := &v1alpha1.UpgradeStatus{
 		From:         current,
@@ -83,7 +115,7 @@ func (rc *reconciliation) reconcileUpgrade(ctx context.Context) (*v1alpha1.OpenB
 		Strategy:     c.Spec.Upgrade.Strategy,
 		StartOrdinal: int32(old.Start),
 		Voters:       int32(old.Size),
-		Snapshot:     fmt.Sprintf("up-%d", rc.now().Unix()), // Job names are limited to 63 characters.
+		Snapshot:     fmt.Sprintf("up-%d", r.now().Unix()), // Job names are limited to 63 characters.
 	}
 	if next.Strategy == v1alpha1.BlueGreen {
 		if next.StartOrdinal -= next.Voters; next.StartOrdinal < 0 {
@@ -91,7 +123,7 @@ func (rc *reconciliation) reconcileUpgrade(ctx context.Context) (*v1alpha1.OpenB
 		}
 	}
 	c.Status.Upgrade = next
-	return deployed, nil
+	return hold, nil
 }
 
 // withDeployedVersion returns a copy of the cluster with the version and image of the voter

@@ -40,11 +40,12 @@ func (rc *reconciliation) reconcileWorkloads(ctx context.Context) error {
 	if err := newTrafficReconciler(rc, rc.observed, plan.phase).reconcile(ctx, desired); err != nil {
 		return err
 	}
-	effective, err := rc.reconcileVersion(ctx)
+	upgrade, err := newUpgradeReconciler(rc, rc.tls, rc.observed).reconcile(ctx)
+	rc.upgradeBlocked = upgrade.blocked
 	if err != nil {
 		return err
 	}
-	effective = rc.tls.withEffectiveSecret(effective)
+	effective := rc.tls.withEffectiveSecret(upgrade.effective)
 	if !render.ReloadsCertificates(effective) {
 		if desired.ReloaderImage, err = rc.managerImage(ctx); err != nil {
 			return err
@@ -73,18 +74,6 @@ func (rc *reconciliation) reconcileWorkloads(ctx context.Context) error {
 		return err
 	}
 	return errors.Join(rc.reconcileReadReplicaRemoval(ctx), rc.deletePodsWithoutPVC(ctx), rc.pruneServerConfigs(ctx))
-}
-
-// reconcileVersion returns the cluster with the version and image that new pods may run.
-func (rc *reconciliation) reconcileVersion(ctx context.Context) (*v1alpha1.OpenBaoCluster, error) {
-	switch {
-	case rc.cluster.Status.Initialized:
-		return rc.reconcileUpgrade(ctx)
-	case rc.observed.voters != nil && rc.observed.hasReadyVoter():
-		// A version change cannot be validated as an upgrade until status.initialized is set.
-		return rc.observed.withDeployedVersion(), nil
-	}
-	return rc.cluster, nil
 }
 
 // nextStepBeforeInit returns a Restart step for a failing pod whose spec has been corrected,
