@@ -60,3 +60,7 @@ func (rc *reconciliation) reconcileUpgrade(ctx context.Context) (*v1alpha1.OpenB
 	rc.upgradeBlocked = decision.blocked
 	return decision.effective, err
 }
+
+func (rc *reconciliation) membership() *membershipReconciler {
+	return newMembershipReconciler(rc, rc.connector(), rc.observed)
+}

@@ -63,15 +63,15 @@ func (rc *reconciliation) limitStepDowns(step decide.Step) decide.Step {
 	return step
 }
 
-func (rc *reconciliation) recordStepDown(leader string) {
+func (r *membershipReconciler) recordStepDown(leader string) {
 	transfer := &v1alpha1.LeaderTransferStatus{
 		From:               leader,
-		ObservedGeneration: rc.cluster.Generation,
+		ObservedGeneration: r.cluster.Generation,
 		Attempts:           1,
-		LastAttemptTime:    metav1.NewTime(rc.now()),
+		LastAttemptTime:    metav1.NewTime(r.now()),
 	}
-	if previous := rc.cluster.Status.LeaderTransfer; previous != nil {
+	if previous := r.cluster.Status.LeaderTransfer; previous != nil {
 		transfer.Attempts += previous.Attempts
 	}
-	rc.cluster.Status.LeaderTransfer = transfer
+	r.cluster.Status.LeaderTransfer = transfer
 }

@@ -15,36 +15,46 @@ import (
 	"github.com/baokms/baokms/internal/controller/openbaocluster/render"
 )
 
-// reconcileMembership performs the action that decide.Next chose for one node.
-func (rc *reconciliation) reconcileMembership(ctx context.Context, step decide.Step) error {
+// membershipReconciler restarts, replaces and removes nodes.
+type membershipReconciler struct {
+	*reconciliation
+	connector *connector
+	observed  observedState
+}
+
+func newMembershipReconciler(rc *reconciliation, connector *connector, observed observedState) *membershipReconciler {
+	return &membershipReconciler{reconciliation: rc, connector: connector, observed: observed}
+}
+
+// reconcile performs the action that decide.Next chose for one node.
+func (r *membershipReconciler) reconcile(ctx context.Context, step decide.Step) error {
 	if step.Action == decide.NoAction {
 		return nil
 	}
-	rc.requeueSoon()
-	name := render.PodName(rc.cluster, step.Ordinal)
-	rc.recorder.Eventf(rc.cluster, nil, corev1.EventTypeNormal, string(step.Action), "Voters", "%s.", capitalize(step.Message))
+	r.requeueSoon()
+	name := render.PodName(r.cluster, step.Ordinal)
+	r.recorder.Eventf(r.cluster, nil, corev1.EventTypeNormal, string(step.Action), "Voters", "%s.", capitalize(step.Message))
 	switch step.Action {
 	case decide.StepDown:
-		err := rc.connector().stepDown(ctx, rc.observed, name)
+		err := r.connector.stepDown(ctx, r.observed, name)
 		if err != nil {
 			return fmt.Errorf("stepping down leader %s: %w", name, err)
 		}
-		rc.recordStepDown(name)
-		rc.steppedDown = true
+		r.recordStepDown(name)
 	case decide.RemovePeer:
 		// Mark the PVC first, because a removed peer can never rejoin with its old data.
-		if pvc := rc.observed.pvcs[render.PVCName(name)]; pvc != nil && !isMarkedForReplacement(pvc) {
-			if err := rc.writer.Annotate(ctx, pvc, AnnotationReplace, "yes"); err != nil {
+		if pvc := r.observed.pvcs[render.PVCName(name)]; pvc != nil && !isMarkedForReplacement(pvc) {
+			if err := r.writer.Annotate(ctx, pvc, AnnotationReplace, "yes"); err != nil {
 				return err
 			}
 		}
-		return rc.removePeer(ctx, name)
+		return r.removePeer(ctx, name)
 	case decide.Restart:
-		return rc.writer.Delete(ctx, rc.observed.pods[name])
+		return r.writer.Delete(ctx, r.observed.pods[name])
 	case decide.RestartReplica:
-		return rc.writer.Delete(ctx, rc.observed.pods[fmt.Sprintf("%s-%d", render.ReadReplicasName(rc.cluster), step.Ordinal)])
+		return r.writer.Delete(ctx, r.observed.pods[fmt.Sprintf("%s-%d", render.ReadReplicasName(r.cluster), step.Ordinal)])
 	case decide.DeleteVolume:
-		return rc.deleteVolumeAndPod(ctx, rc.observed.workloadState, name)
+		return r.deleteVolumeAndPod(ctx, r.observed.workloadState, name)
 	}
 	return nil
 }
@@ -70,14 +80,14 @@ func (rc *reconciliation) deleteVolumeAndPod(ctx context.Context, observed workl
 // deletePodsWithoutPVC deletes unscheduled pods whose PVC does not exist, so that the StatefulSet
 // re-creates both. A volume replacement can leave such a pod behind, because an unscheduled pod does
 // not protect its PVC and the StatefulSet controller does not watch PVCs.
-func (rc *reconciliation) deletePodsWithoutPVC(ctx context.Context) error {
-	for name, pod := range rc.observed.pods {
-		if pod.Status.Phase != corev1.PodPending || pod.Spec.NodeName != "" || rc.observed.pvcs[render.PVCName(name)] != nil {
+func (r *membershipReconciler) deletePodsWithoutPVC(ctx context.Context) error {
+	for name, pod := range r.observed.pods {
+		if pod.Status.Phase != corev1.PodPending || pod.Spec.NodeName != "" || r.observed.pvcs[render.PVCName(name)] != nil {
 			continue
 		}
-		err := rc.apiReader.Get(ctx, objectKey(pod.Namespace, render.PVCName(name)), &corev1.PersistentVolumeClaim{})
+		err := r.apiReader.Get(ctx, objectKey(pod.Namespace, render.PVCName(name)), &corev1.PersistentVolumeClaim{})
 		if apierrors.IsNotFound(err) {
-			err = rc.writer.Delete(ctx, pod)
+			err = r.writer.Delete(ctx, pod)
 		}
 		if err != nil {
 			return fmt.Errorf("re-creating the PVC of pod %s: %w", name, err)

@@ -163,11 +163,11 @@ func TestRemovePeerMarksPVCFirst(t *testing.T) {
 
 	// If the PVC cannot be marked because it changed, the peer is not removed.
 	g.Expect(f.writer.Annotate(t.Context(), f.observed.pvcs[f.pvc.Name], "changed", "yes")).To(gomega.Succeed())
-	g.Expect(f.reconcileMembership(ctx, step)).To(gomega.MatchError(apierrors.IsConflict, "IsConflict"))
+	g.Expect(f.membership().reconcile(ctx, step)).To(gomega.MatchError(apierrors.IsConflict, "IsConflict"))
 	g.Expect(writes()).To(gomega.BeEmpty())
 
 	g.Expect(f.refreshWorkloads(ctx)).To(gomega.Succeed())
-	g.Expect(f.reconcileMembership(ctx, step)).To(gomega.Succeed())
+	g.Expect(f.membership().reconcile(ctx, step)).To(gomega.Succeed())
 	want := recordedWrite{pod: "bao-0", path: "/v1/sys/storage/raft/remove-peer", body: `{"server_id":"bao-1"}`}
 	g.Expect(writes()).To(gomega.ConsistOf(want))
 	g.Expect(f.exists(t, f.pvc)).To(gomega.BeTrue())
@@ -179,7 +179,7 @@ func TestStepDownUsesLoginToken(t *testing.T) {
 	g, f := gomega.NewWithT(t), newNodeFixture(t, &v1alpha1.OpenBaoCluster{})
 	ctx, readLog := captureLog(t)
 	writes := f.recordOpenBaoWrites(t, respondWith(`{"auth":{"client_token":"`+secretCanary+`"}}`))
-	g.Expect(f.reconcileMembership(ctx, decide.Step{Action: decide.StepDown})).To(gomega.Succeed())
+	g.Expect(f.membership().reconcile(ctx, decide.Step{Action: decide.StepDown})).To(gomega.Succeed())
 	g.Expect(writes()).To(gomega.HaveLen(2))
 	g.Expect(writes()[1]).To(gomega.Equal(recordedWrite{pod: "bao-0", path: "/v1/sys/step-down", token: secretCanary}))
 	goldentest.Check(t, "testdata/logs/step-down.txt", readLog())
@@ -190,7 +190,7 @@ func TestDeniedOpenBaoWriteIsNotLoggedAsSuccess(t *testing.T) {
 	ctx, readLog := captureLog(t)
 	f.recordOpenBaoWrites(t, func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusForbidden) })
 	g.Expect(f.connector().stepDown(ctx, f.observed, "bao-0")).To(gomega.MatchError(isUnauthorized, "isUnauthorized"))
-	g.Expect(f.removePeer(ctx, "bao-1")).To(gomega.MatchError(isUnauthorized, "isUnauthorized"))
+	g.Expect(f.membership().removePeer(ctx, "bao-1")).To(gomega.MatchError(isUnauthorized, "isUnauthorized"))
 	g.Expect(readLog()).To(gomega.BeEmpty())
 }
 
@@ -198,7 +198,7 @@ func TestDeleteVolumeDeletesPVCThenPod(t *testing.T) {
 	g, f := gomega.NewWithT(t), newNodeFixture(t, &v1alpha1.OpenBaoCluster{})
 	ctx, readLog := captureLog(t)
 	for range 2 { // The second attempt changes and logs nothing.
-		g.Expect(f.reconcileMembership(ctx, decide.Step{Action: decide.DeleteVolume, Ordinal: 1})).To(gomega.Succeed())
+		g.Expect(f.membership().reconcile(ctx, decide.Step{Action: decide.DeleteVolume, Ordinal: 1})).To(gomega.Succeed())
 	}
 	g.Expect(f.exists(t, f.pvc)).To(gomega.BeFalse())
 	g.Expect(f.exists(t, f.pod)).To(gomega.BeFalse())

@@ -14,34 +14,34 @@ import (
 // reconcileReadReplicaRemoval deletes the volumes of read replicas that were scaled down or marked
 // for replacement; the voters hold the same data. After its PVC is deleted, a scaled-down replica
 // is removed from Raft.
-func (rc *reconciliation) reconcileReadReplicaRemoval(ctx context.Context) error {
-	if rc.observed.raft == nil {
+func (r *membershipReconciler) reconcileReadReplicaRemoval(ctx context.Context) error {
+	if r.observed.raft == nil {
 		return nil
 	}
-	for name, pvc := range rc.observed.pvcs {
+	for name, pvc := range r.observed.pvcs {
 		pod := name[len(render.PVCName("")):]
-		replace := isMarkedForReplacement(pvc) && rc.observed.readReplicaOrdinal(pod) >= 0
-		if rc.observed.isPVCPresent(pvc) && (rc.observed.isScaledDownReplica(pod) || replace) {
-			rc.requeueSoon()
-			if err := rc.deleteVolumeAndPod(ctx, rc.observed.workloadState, pod); err != nil {
+		replace := isMarkedForReplacement(pvc) && r.observed.readReplicaOrdinal(pod) >= 0
+		if r.observed.isPVCPresent(pvc) && (r.observed.isScaledDownReplica(pod) || replace) {
+			r.requeueSoon()
+			if err := r.deleteVolumeAndPod(ctx, r.observed.workloadState, pod); err != nil {
 				return err
 			}
 		}
 	}
-	for id := range rc.observed.raft.Servers {
-		if !rc.observed.isScaledDownReplica(id) || rc.observed.pvcs[render.PVCName(id)] != nil {
+	for id := range r.observed.raft.Servers {
+		if !r.observed.isScaledDownReplica(id) || r.observed.pvcs[render.PVCName(id)] != nil {
 			continue
 		}
-		rc.requeueSoon()
-		if err := rc.removePeer(ctx, id); err != nil {
+		r.requeueSoon()
+		if err := r.removePeer(ctx, id); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (rc *reconciliation) removePeer(ctx context.Context, id string) error {
-	leader, err := rc.connector().newLeaderClient(ctx, rc.observed)
+func (r *membershipReconciler) removePeer(ctx context.Context, id string) error {
+	leader, err := r.connector.newLeaderClient(ctx, r.observed)
 	if err == nil {
 		_, err = leader.Logical().WriteWithContext(ctx, "sys/storage/raft/remove-peer", map[string]any{"server_id": id})
 	}

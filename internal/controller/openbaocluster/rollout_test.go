@@ -95,7 +95,7 @@ func TestStepDownsAreLimited(t *testing.T) {
 	for range 100 {
 		rc.updateLeaderTransfer()
 		if rc.limitStepDowns(stepDown).Action == decide.StepDown {
-			rc.recordStepDown("bao-0")
+			rc.membership().recordStepDown("bao-0")
 			attempts++
 		}
 		now = now.Add(pollInterval)
@@ -133,7 +133,7 @@ func TestRevisionIsRolledBackIfNoVoterTakesOver(t *testing.T) {
 		for _, pod := range []string{"bao-1", "bao-2"} {
 			rc.observed.pods[pod].Annotations = rc.revisions.update.Voter.Annotations
 		}
-		rc.recordStepDown("bao-0")
+		rc.membership().recordStepDown("bao-0")
 		rc.markFalse(v1alpha1.ConditionAvailable, reasonNoLeader, "")
 		rc.observed.raft, rc.observed.clusterID = nil, "original"
 		rc.observed.health = map[string]*healthResult{"bao-0": standby, "bao-1": standby, "bao-2": test.lastVoter}
@@ -261,7 +261,7 @@ func TestOnlyUnscheduledPodWithoutPVCIsDeleted(t *testing.T) {
 		t.Fatal(err)
 	}
 	rc.observed.pvcs = nil // The cache does not contain the new PVC yet.
-	if err := errors.Join(rc.deletePodsWithoutPVC(t.Context()), rc.refreshWorkloads(t.Context())); err != nil {
+	if err := errors.Join(rc.membership().deletePodsWithoutPVC(t.Context()), rc.refreshWorkloads(t.Context())); err != nil {
 		t.Fatal(err)
 	}
 	if got, want := rc.observed.voterPodNames(), []string{"bao-1", "bao-2"}; !slices.Equal(got, want) {

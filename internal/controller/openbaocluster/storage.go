@@ -27,7 +27,7 @@ const annotationRetained = "kms.baokms.io/volume-retained"
 const onlineResizeTimeout = 5 * time.Minute
 
 // reconcileStorage retains the PVs, expands the PVCs to spec.storage.size and sets the StorageReady
-// condition. Restarts for offline expansion are left to reconcileMembership.
+// condition. Restarts for offline expansion are left to the membershipReconciler.
 func (rc *reconciliation) reconcileStorage(ctx context.Context) error {
 	size, resizing, failed := rc.cluster.Spec.Storage.Size, []string{}, false
 	for _, name := range slices.Sorted(maps.Keys(rc.observed.pvcs)) {

@@ -70,10 +70,12 @@ func (rc *reconciliation) reconcileWorkloads(ctx context.Context) error {
 		return err
 	}
 	rc.clearOwnershipConflict()
-	if err := rc.reconcileMembership(ctx, step); err != nil {
+	membership := newMembershipReconciler(rc, rc.connector(), rc.observed)
+	if err := membership.reconcile(ctx, step); err != nil {
 		return err
 	}
-	return errors.Join(rc.reconcileReadReplicaRemoval(ctx), rc.deletePodsWithoutPVC(ctx), rc.pruneServerConfigs(ctx))
+	rc.steppedDown = step.Action == decide.StepDown
+	return errors.Join(membership.reconcileReadReplicaRemoval(ctx), membership.deletePodsWithoutPVC(ctx), rc.pruneServerConfigs(ctx))
 }
 
 // nextStepBeforeInit returns a Restart step for a failing pod whose spec has been corrected,
