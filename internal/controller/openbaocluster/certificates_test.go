@@ -79,7 +79,7 @@ func TestMissingTLSSecretMakesAvailabilityUnknown(t *testing.T) {
 	if err := rc.reconcileTLS(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	rc.setRaftStatus(decide.Step{Converged: true})
+	rc.setRaftStatus(rc.observed, rc.tls, decide.Step{Converged: true})
 	rc.summarizeStatus(nil)
 	rc.expectCondition(t, v1alpha1.ConditionAvailable, metav1.ConditionUnknown, reasonPending)
 	rc.expectCondition(t, v1alpha1.ConditionDegraded, metav1.ConditionTrue, reasonSecretMissing)

@@ -48,7 +48,7 @@ func TestFormatErrorRemovesLocalAddress(t *testing.T) {
 // A paused cluster has no step message, so the condition needs a default one.
 func TestRaftStatusOfPausedClusterWithoutLeader(t *testing.T) {
 	rc := &reconciliation{cluster: &v1alpha1.OpenBaoCluster{}, tls: tlsState{data: map[string][]byte{}}}
-	rc.setRaftStatus(decide.Step{Converged: true})
+	rc.setRaftStatus(rc.observed, rc.tls, decide.Step{Converged: true})
 	rc.expectCondition(t, v1alpha1.ConditionRaftHealthy, metav1.ConditionUnknown, reasonNoLeader, "Raft")
 }
 
@@ -70,7 +70,7 @@ func TestAvailableConditionExplainsUnreadyPods(t *testing.T) {
 			Status:     corev1.PodStatus{Phase: c.phase},
 		}}
 		rc.observed = rc.connector().observeRaft(t.Context(), rc.observed.workloadState)
-		rc.setRaftStatus(decide.Step{Converged: true})
+		rc.setRaftStatus(rc.observed, rc.tls, decide.Step{Converged: true})
 		rc.expectCondition(t, v1alpha1.ConditionAvailable, metav1.ConditionFalse, reasonNoLeader, "bao-0", c.wantDetail)
 	}
 }

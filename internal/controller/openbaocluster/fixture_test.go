@@ -64,3 +64,7 @@ func (rc *reconciliation) reconcileUpgrade(ctx context.Context) (*v1alpha1.OpenB
 func (rc *reconciliation) membership() *membershipReconciler {
 	return newMembershipReconciler(rc, rc.connector(), rc.observed)
 }
+
+func (rc *reconciliation) rolloutPlanner() *rolloutPlanner {
+	return newRolloutPlanner(rc, rc.tls, rc.observed, rc.initPhase, rc.revisions, rc.restartsBlocked, rc.upgradeBlocked)
+}

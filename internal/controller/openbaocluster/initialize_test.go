@@ -157,7 +157,7 @@ func TestSpecChangeBeforeInitRestartsOnlyStoppedPod(t *testing.T) {
 			}}}},
 		}
 		rc.observed.pvcs = map[string]*corev1.PersistentVolumeClaim{"data-bao-0": {}}
-		if got := rc.nextStepBeforeInit(); got.Action != want {
+		if got := rc.rolloutPlanner().nextStepBeforeInit(); got.Action != want {
 			t.Errorf("running = %t: step = %+v, want action %q", running != nil, got, want)
 		}
 	}

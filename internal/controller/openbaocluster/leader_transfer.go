@@ -18,17 +18,17 @@ const (
 
 // updateLeaderTransfer records the outcome of the previous step-down. A successful transfer or a
 // spec change clears the record.
-func (rc *reconciliation) updateLeaderTransfer() {
-	transfer, raft := rc.cluster.Status.LeaderTransfer, rc.observed.raft
+func (p *rolloutPlanner) updateLeaderTransfer() {
+	transfer, raft := p.cluster.Status.LeaderTransfer, p.observed.raft
 	if transfer == nil {
 		return
 	}
-	elapsed := rc.now().Sub(transfer.LastAttemptTime.Time)
+	elapsed := p.now().Sub(transfer.LastAttemptTime.Time)
 	switch {
-	case transfer.ObservedGeneration != rc.cluster.Generation, raft != nil && raft.Leader != transfer.From && !rc.revisions.isUnproven():
-		rc.cluster.Status.LeaderTransfer = nil
+	case transfer.ObservedGeneration != p.cluster.Generation, raft != nil && raft.Leader != transfer.From && !p.revisions.isUnproven():
+		p.cluster.Status.LeaderTransfer = nil
 	case raft != nil && transfer.Attempts >= maxStepDowns && elapsed > stepDownInterval,
-		raft == nil && elapsed > electionGracePeriod && rc.observed.hasOnlyStandbys():
+		raft == nil && elapsed > electionGracePeriod && p.observed.hasOnlyStandbys():
 		transfer.Failed = true
 	}
 }
@@ -51,13 +51,13 @@ func hasLeaderTransferFailed(c *v1alpha1.OpenBaoCluster) bool {
 
 // limitStepDowns turns a StepDown step into a wait if the previous attempt is recent or the transfer
 // has failed.
-func (rc *reconciliation) limitStepDowns(step decide.Step) decide.Step {
-	switch transfer := rc.cluster.Status.LeaderTransfer; {
+func (p *rolloutPlanner) limitStepDowns(step decide.Step) decide.Step {
+	switch transfer := p.cluster.Status.LeaderTransfer; {
 	case transfer == nil:
 	case step.Converged:
-		rc.cluster.Status.LeaderTransfer = nil
+		p.cluster.Status.LeaderTransfer = nil
 	case step.Action != decide.StepDown:
-	case transfer.Failed, transfer.Attempts >= maxStepDowns, rc.now().Sub(transfer.LastAttemptTime.Time) < stepDownInterval:
+	case transfer.Failed, transfer.Attempts >= maxStepDowns, p.now().Sub(transfer.LastAttemptTime.Time) < stepDownInterval:
 		return decide.Step{Ordinals: step.Ordinals, Message: "waiting for another voter to take over from " + transfer.From}
 	}
 	return step

@@ -101,11 +101,11 @@ const nonVoter = "non-voter"
 
 // setRaftStatus sets the membership fields and the Available and RaftHealthy conditions from the
 // observed Raft state and the next step.
-func (rc *reconciliation) setRaftStatus(step decide.Step) {
-	c, raft := rc.cluster, rc.observed.raft
+func (rc *reconciliation) setRaftStatus(observed observedState, tls tlsState, step decide.Step) {
+	c, raft := rc.cluster, observed.raft
 	if raft == nil {
 		c.Status.Voters, c.Status.Summary = nil, ""
-		if rc.tls.data == nil { // OpenBao may be healthy even though the controller cannot connect.
+		if tls.data == nil { // OpenBao may be healthy even though the controller cannot connect.
 			for _, conditionType := range []string{v1alpha1.ConditionAvailable, v1alpha1.ConditionRaftHealthy} {
 				rc.setCondition(conditionType, metav1.ConditionUnknown, reasonPending,
 					"The controller cannot verify the nodes without the TLS Secret; see the TLSReady condition.")
@@ -113,22 +113,22 @@ func (rc *reconciliation) setRaftStatus(step decide.Step) {
 			return
 		}
 		switch {
-		case isUnauthorized(rc.observed.raftErr):
+		case isUnauthorized(observed.raftErr):
 			rc.markFalse(v1alpha1.ConditionAvailable, reasonControllerUnauthorized,
 				"OpenBao denied the controller's request (%s). See docs/openbao/troubleshoot.md.",
-				formatError(rc.observed.raftErr))
-		case rc.observed.raftErr != nil:
+				formatError(observed.raftErr))
+		case observed.raftErr != nil:
 			rc.markFalse(v1alpha1.ConditionAvailable, reasonNoLeader,
 				"No leader is reachable, and OpenBao cannot accept writes without one: %s%s. See docs/openbao/recover-quorum.md.",
-				formatError(rc.observed.raftErr), rc.observed.podProblemSuffix())
+				formatError(observed.raftErr), observed.podProblemSuffix())
 		default:
-			rc.markFalse(v1alpha1.ConditionAvailable, reasonNoLeader, "No node is ready%s.", rc.observed.podProblemSuffix())
+			rc.markFalse(v1alpha1.ConditionAvailable, reasonNoLeader, "No node is ready%s.", observed.podProblemSuffix())
 		}
-		if rc.markForeignPod() {
+		if rc.markForeignPod(observed) {
 			return
 		}
 		detail := capitalize(cmp.Or(step.Message, "the Raft membership is unknown"))
-		if u := c.Status.Upgrade; u != nil && u.From != u.To && c.Spec.Snapshots != nil && !rc.observed.isSpecVersionDeployed() {
+		if u := c.Status.Upgrade; u != nil && u.From != u.To && c.Spec.Snapshots != nil && !observed.isSpecVersionDeployed() {
 			detail += ". The upgrade is waiting for its snapshot; if a leader cannot be elected without the " +
 				"upgrade, remove spec.snapshots"
 		}
@@ -141,7 +141,7 @@ func (rc *reconciliation) setRaftStatus(step decide.Step) {
 		FailureTolerance: int32(raft.FailureTolerance),
 		Leader:           raft.Leader,
 	}
-	c.Status.ReadReplicas, c.Status.Version = 0, cmp.Or(rc.observed.newestRunningVersion(), c.Status.Version)
+	c.Status.ReadReplicas, c.Status.Version = 0, cmp.Or(observed.newestRunningVersion(), c.Status.Version)
 	for id, s := range raft.Servers {
 		_, voter := render.VoterOrdinal(c, id)
 		switch {
@@ -153,18 +153,18 @@ func (rc *reconciliation) setRaftStatus(step decide.Step) {
 	}
 	c.Status.Voters, c.Status.Summary = &voters, fmt.Sprintf("%d/%d", voters.Healthy, voters.Desired)
 	rc.markTrue(v1alpha1.ConditionAvailable, reasonHasLeader, "%s is the leader.", raft.Leader)
-	if rc.markForeignPod() {
+	if rc.markForeignPod(observed) {
 		return
 	}
 	switch {
 	case voters.Healthy < voters.Desired:
 		rc.markFalse(v1alpha1.ConditionRaftHealthy, reasonVotersMissing,
-			"%s%s.", capitalize(cmp.Or(step.Message, "some voters are missing or unhealthy")), rc.observed.podProblemSuffix())
+			"%s%s.", capitalize(cmp.Or(step.Message, "some voters are missing or unhealthy")), observed.podProblemSuffix())
 	case !step.Converged:
-		rc.markFalse(v1alpha1.ConditionRaftHealthy, reasonProgressing, "%s%s.", capitalize(step.Message), rc.observed.podProblemSuffix())
+		rc.markFalse(v1alpha1.ConditionRaftHealthy, reasonProgressing, "%s%s.", capitalize(step.Message), observed.podProblemSuffix())
 	case c.Status.ReadReplicas < c.Spec.ReadReplicas.Replicas:
 		rc.markFalse(v1alpha1.ConditionRaftHealthy, reasonReplicasMissing,
-			"%d of %d read replicas are healthy%s.", c.Status.ReadReplicas, c.Spec.ReadReplicas.Replicas, rc.observed.podProblemSuffix())
+			"%d of %d read replicas are healthy%s.", c.Status.ReadReplicas, c.Spec.ReadReplicas.Replicas, observed.podProblemSuffix())
 	default:
 		rc.markTrue(v1alpha1.ConditionRaftHealthy, reasonVotersHealthy,
 			"%d voters are healthy; the failure tolerance is %d.", voters.Healthy, voters.FailureTolerance)

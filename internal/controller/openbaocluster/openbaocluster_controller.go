@@ -236,7 +236,7 @@ func (rc *reconciliation) reconcilePaused(ctx context.Context) error {
 	}
 	rc.observed = rc.connector().observeRaft(ctx, rc.observed.workloadState)
 	rc.cluster.Status.Members = rc.observed.members()
-	rc.setRaftStatus(decide.Step{Converged: true}) // No change is planned while the cluster is paused.
+	rc.setRaftStatus(rc.observed, rc.tls, decide.Step{Converged: true}) // No change is planned while the cluster is paused.
 	_, sealErr := newSealValidator(rc, rc.observed.workloadState).reconcile(ctx)
 	return errors.Join(sealErr, newPrerequisiteReconciler(rc, rc.tls, rc.observed).reconcile(ctx), newBackupReconciler(rc, rc.tls, rc.observed).reconcile(ctx))
 }

@@ -112,13 +112,73 @@ func (o observedState) isUpdateProven(revisions revisions) bool {
 	return (isNewer || o.isPodStable(leader)) && !o.isVersionUnverified(leader, revisions)
 }
 
+// rolloutPlanner chooses the next change to the nodes and reports the progress of the rollout.
+type rolloutPlanner struct {
+	*reconciliation
+	tls       tlsState
+	observed  observedState
+	phase     initPhase
+	revisions revisions
+	// restartsBlocked is the result of findRestartBlocker.
+	restartsBlocked string
+	upgradeBlocked  error
+}
+
+func newRolloutPlanner(
+	rc *reconciliation, tls tlsState, observed observedState, phase initPhase, revisions revisions, restartsBlocked string, upgradeBlocked error,
+) *rolloutPlanner {
+	return &rolloutPlanner{
+		reconciliation:  rc,
+		tls:             tls,
+		observed:        observed,
+		phase:           phase,
+		revisions:       revisions,
+		restartsBlocked: restartsBlocked,
+		upgradeBlocked:  upgradeBlocked,
+	}
+}
+
+// planNextStep chooses the next membership change, reports it in the status and sets the voter
+// ordinals in desired.
+func (p *rolloutPlanner) planNextStep(desired *render.DesiredState) decide.Step {
+	if !p.cluster.Status.Initialized {
+		if p.observed.hasReadyVoter() {
+			return decide.Step{}
+		}
+		return p.nextStepBeforeInit()
+	}
+	p.updateLeaderTransfer()
+	step := p.limitStepDowns(decide.Next(p.observed.membershipState(p.revisions, p.restartsBlocked)))
+	desired.StartOrdinal, desired.Voters = step.Ordinals.Start, step.Ordinals.Size
+	p.setRaftStatus(p.observed, p.tls, step)
+	p.completeUpgradeIfDone(step)
+	p.setRolloutStatus(step)
+	return step
+}
+
+// nextStepBeforeInit returns a Restart step for a failing pod whose spec has been corrected,
+// because the OnDelete strategy does not replace it. It never restarts a running container that may
+// be initializing the cluster.
+func (p *rolloutPlanner) nextStepBeforeInit() decide.Step {
+	step := decide.Next(p.observed.membershipState(p.revisions, p.restartsBlocked))
+	if step.Action != decide.Restart {
+		return decide.Step{}
+	}
+	for _, c := range p.observed.pods[render.PodName(p.cluster, step.Ordinal)].Status.ContainerStatuses {
+		if p.phase == initNewCluster && c.Name == render.ContainerName && c.State.Running != nil {
+			return decide.Step{}
+		}
+	}
+	return step
+}
+
 // selectTemplates chooses the revision from which each StatefulSet creates pods.
-func (rc *reconciliation) selectTemplates(desired *render.DesiredState, step decide.Step) {
-	templates := decide.NextTemplates(rc.observed.membershipState(rc.revisions, rc.restartsBlocked), step, decide.Templates{
-		Voters:       rc.revisions.hasUpdatedTemplate(rc.observed.voters),
-		ReadReplicas: rc.revisions.hasUpdatedTemplate(rc.observed.readReplicas),
+func (p *rolloutPlanner) selectTemplates(desired *render.DesiredState, step decide.Step) {
+	templates := decide.NextTemplates(p.observed.membershipState(p.revisions, p.restartsBlocked), step, decide.Templates{
+		Voters:       p.revisions.hasUpdatedTemplate(p.observed.voters),
+		ReadReplicas: p.revisions.hasUpdatedTemplate(p.observed.readReplicas),
 	})
-	desired.LastGood, desired.UpdateVoters, desired.UpdateReadReplicas = rc.revisions.lastGood, templates.Voters, templates.ReadReplicas
+	desired.LastGood, desired.UpdateVoters, desired.UpdateReadReplicas = p.revisions.lastGood, templates.Voters, templates.ReadReplicas
 }
 
 // reportedVersion returns the version that a pod reports, or an empty string.
@@ -148,32 +208,32 @@ func (w workloadState) findPod(predicate func(*corev1.Pod) bool) *corev1.Pod {
 }
 
 // setRolloutStatus sets the UpToDate condition.
-func (rc *reconciliation) setRolloutStatus(step decide.Step) {
-	upgrade, transfer := rc.cluster.Status.Upgrade, rc.cluster.Status.LeaderTransfer
-	outdated := rc.observed.findPod(func(pod *corev1.Pod) bool { return !rc.revisions.isUpdated(pod.ObjectMeta) })
-	mismatched := rc.observed.findPod(func(pod *corev1.Pod) bool {
-		return rc.revisions.isUpdated(pod.ObjectMeta) && rc.observed.hasWrongVersion(pod)
+func (p *rolloutPlanner) setRolloutStatus(step decide.Step) {
+	upgrade, transfer := p.cluster.Status.Upgrade, p.cluster.Status.LeaderTransfer
+	outdated := p.observed.findPod(func(pod *corev1.Pod) bool { return !p.revisions.isUpdated(pod.ObjectMeta) })
+	mismatched := p.observed.findPod(func(pod *corev1.Pod) bool {
+		return p.revisions.isUpdated(pod.ObjectMeta) && p.observed.hasWrongVersion(pod)
 	})
 	switch {
-	case rc.upgradeBlocked != nil:
-		rc.markFalse(v1alpha1.ConditionUpToDate, reasonUpgradeBlocked, "%s.", capitalize(rc.upgradeBlocked.Error()))
+	case p.upgradeBlocked != nil:
+		p.markFalse(v1alpha1.ConditionUpToDate, reasonUpgradeBlocked, "%s.", capitalize(p.upgradeBlocked.Error()))
 	case mismatched != nil:
-		rc.markFalse(v1alpha1.ConditionUpToDate, reasonVersionMismatch,
+		p.markFalse(v1alpha1.ConditionUpToDate, reasonVersionMismatch,
 			"%s runs OpenBao %s from image %s, but %s was requested. Correct spec.image or spec.version; see docs/openbao/upgrade.md.",
-			mismatched.Name, rc.observed.reportedVersion(mismatched), mismatched.Annotations[render.AnnotationImage],
+			mismatched.Name, p.observed.reportedVersion(mismatched), mismatched.Annotations[render.AnnotationImage],
 			mismatched.Annotations[render.AnnotationVersion])
-	case hasLeaderTransferFailed(rc.cluster):
-		rc.markFalse(v1alpha1.ConditionUpToDate, reasonLeaderTransferFailed,
+	case hasLeaderTransferFailed(p.cluster):
+		p.markFalse(v1alpha1.ConditionUpToDate, reasonLeaderTransferFailed,
 			"%s stepped down, but no other voter became the active node, so the last good revision stays in use. "+
 				"Check the voters' logs, then correct or revert the spec; see docs/openbao/upgrade.md.", transfer.From)
-	case upgrade != nil && rc.cluster.Spec.Snapshots != nil && !rc.observed.isSpecVersionDeployed():
-		rc.markFalse(v1alpha1.ConditionUpToDate, reasonProgressing, "The upgrade to %s is waiting for snapshot Job %s-%s.",
-			upgrade.To, render.SnapshotCronJobName(rc.cluster), upgrade.Snapshot)
-	case upgrade != nil || outdated != nil || rc.revisions.isUnproven():
-		rc.markFalse(v1alpha1.ConditionUpToDate, reasonProgressing,
-			"A rollout is in progress: %s%s.", cmp.Or(step.Message, "preparing the new revision"), rc.observed.podProblemSuffix())
+	case upgrade != nil && p.cluster.Spec.Snapshots != nil && !p.observed.isSpecVersionDeployed():
+		p.markFalse(v1alpha1.ConditionUpToDate, reasonProgressing, "The upgrade to %s is waiting for snapshot Job %s-%s.",
+			upgrade.To, render.SnapshotCronJobName(p.cluster), upgrade.Snapshot)
+	case upgrade != nil || outdated != nil || p.revisions.isUnproven():
+		p.markFalse(v1alpha1.ConditionUpToDate, reasonProgressing,
+			"A rollout is in progress: %s%s.", cmp.Or(step.Message, "preparing the new revision"), p.observed.podProblemSuffix())
 	default:
-		rc.markTrue(v1alpha1.ConditionUpToDate, reasonRolledOut, "All pods have revision %s.", rc.revisions.update.Name)
+		p.markTrue(v1alpha1.ConditionUpToDate, reasonRolledOut, "All pods have revision %s.", p.revisions.update.Name)
 	}
 }
 

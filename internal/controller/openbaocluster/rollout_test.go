@@ -72,7 +72,7 @@ func TestRevisionIsProvenByLeaderWithRequestedVersion(t *testing.T) {
 		if got := rc.observed.isUpdateProven(rc.revisions); got != c.proven {
 			t.Errorf("%s reports %q: proven = %t, want %t", c.pod, c.reported, got, c.proven)
 		}
-		rc.setRolloutStatus(decide.Step{})
+		rc.rolloutPlanner().setRolloutStatus(decide.Step{})
 		rc.expectCondition(t, v1alpha1.ConditionUpToDate, metav1.ConditionFalse, c.reason)
 	}
 }
@@ -93,8 +93,8 @@ func TestStepDownsAreLimited(t *testing.T) {
 	rc.now = func() time.Time { return now }
 	stepDown := decide.Step{Action: decide.StepDown}
 	for range 100 {
-		rc.updateLeaderTransfer()
-		if rc.limitStepDowns(stepDown).Action == decide.StepDown {
+		rc.rolloutPlanner().updateLeaderTransfer()
+		if rc.rolloutPlanner().limitStepDowns(stepDown).Action == decide.StepDown {
 			rc.membership().recordStepDown("bao-0")
 			attempts++
 		}
@@ -103,12 +103,12 @@ func TestStepDownsAreLimited(t *testing.T) {
 	if attempts != maxStepDowns {
 		t.Errorf("got %d attempts, want %d", attempts, maxStepDowns)
 	}
-	rc.setRolloutStatus(decide.Step{})
+	rc.rolloutPlanner().setRolloutStatus(decide.Step{})
 	rc.summarizeStatus(nil)
 	rc.expectCondition(t, v1alpha1.ConditionDegraded, metav1.ConditionTrue, reasonLeaderTransferFailed, "bao-0")
 	rc.cluster.Generation++
-	rc.updateLeaderTransfer()
-	if got := rc.limitStepDowns(stepDown); got.Action != decide.StepDown {
+	rc.rolloutPlanner().updateLeaderTransfer()
+	if got := rc.rolloutPlanner().limitStepDowns(stepDown); got.Action != decide.StepDown {
 		t.Errorf("step after a spec change = %+v, want StepDown", got)
 	}
 }
@@ -141,8 +141,8 @@ func TestRevisionIsRolledBackIfNoVoterTakesOver(t *testing.T) {
 		rc.now = func() time.Time { return now }
 
 		desired := &render.DesiredState{}
-		step := rc.planNextStep(desired)
-		rc.selectTemplates(desired, step)
+		step := rc.rolloutPlanner().planNextStep(desired)
+		rc.rolloutPlanner().selectTemplates(desired, step)
 		if step.Action != test.want || desired.UpdateVoters || step.Action == decide.Restart && step.Ordinal == 0 {
 			t.Errorf("%s: step = %+v, want action %q on an updated voter, with the last good template", name, step, test.want)
 		}

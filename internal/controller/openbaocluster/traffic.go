@@ -120,13 +120,13 @@ func (r *trafficReconciler) deleteDisabledNetworkPolicies(ctx context.Context) e
 
 // markForeignPod sets RaftHealthy and returns true if a pod belongs to another OpenBao cluster. The
 // controller does not replace the volume by itself, because it may hold that cluster's only data.
-func (rc *reconciliation) markForeignPod() bool {
-	for _, name := range slices.Sorted(maps.Keys(rc.observed.health)) {
-		if rc.observed.podIdentity(name) == decide.IdentityForeign {
+func (rc *reconciliation) markForeignPod(observed observedState) bool {
+	for _, name := range slices.Sorted(maps.Keys(observed.health)) {
+		if observed.podIdentity(name) == decide.IdentityForeign {
 			rc.markFalse(v1alpha1.ConditionRaftHealthy, reasonForeignNode,
 				"%s reports cluster ID %s instead of %s. It was initialized separately or has another cluster's volume. "+
 					"To discard its data, run %s. See docs/openbao/troubleshoot.md.",
-				name, rc.observed.health[name].ClusterID, rc.observed.clusterID, rc.observed.replaceCommand(name))
+				name, observed.health[name].ClusterID, observed.clusterID, observed.replaceCommand(name))
 			return true
 		}
 	}

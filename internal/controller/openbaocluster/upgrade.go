@@ -158,15 +158,15 @@ func (w workloadState) isRollback() bool {
 }
 
 // completeUpgradeIfDone clears status.upgrade and records an Event once the cluster has converged.
-func (rc *reconciliation) completeUpgradeIfDone(step decide.Step) {
-	u := rc.cluster.Status.Upgrade
-	if u == nil || !step.Converged || !isStatusCurrent(rc.observed.voters) || !rc.observed.isSpecVersionDeployed() {
+func (p *rolloutPlanner) completeUpgradeIfDone(step decide.Step) {
+	u := p.cluster.Status.Upgrade
+	if u == nil || !step.Converged || !isStatusCurrent(p.observed.voters) || !p.observed.isSpecVersionDeployed() {
 		return
 	}
-	rc.recorder.Eventf(rc.cluster, nil, corev1.EventTypeNormal, "Upgraded", string(u.Strategy), "All nodes run OpenBao %s.",
-		rc.cluster.Spec.Version)
-	rc.cluster.Status.Upgrade = nil
-	rc.requeueSoon()
+	p.recorder.Eventf(p.cluster, nil, corev1.EventTypeNormal, "Upgraded", string(u.Strategy), "All nodes run OpenBao %s.",
+		p.cluster.Spec.Version)
+	p.cluster.Status.Upgrade = nil
+	p.requeueSoon()
 }
 
 // preUpgradeVoters returns the ordinals of the voters that a blue/green upgrade replaces.

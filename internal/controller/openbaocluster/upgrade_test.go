@@ -79,7 +79,7 @@ func TestImageOnlyUpgrade(t *testing.T) {
 		rc := newUpgradeReconciliation(strategy, "2.7.2", "new")
 		for _, image := range []string{"old", "new"} {
 			rc.expectUpgradeStep(t, "2.7.2", image, oldNodes)
-			if rc.completeUpgradeIfDone(decide.Step{Converged: true}); rc.cluster.Status.Upgrade == nil {
+			if rc.rolloutPlanner().completeUpgradeIfDone(decide.Step{Converged: true}); rc.cluster.Status.Upgrade == nil {
 				t.Fatalf("%s: the upgrade completed before image %s was applied", strategy, image)
 			}
 		}
@@ -109,7 +109,7 @@ func TestUpgradeRevertedBeforeRolloutKeepsOldNodes(t *testing.T) {
 			rc.expectUpgradeStep(t, "2.7.2", "old", oldNodes)
 			rc.cluster.Spec.Version, rc.cluster.Spec.Image = "2.7.2", "old"
 			rc.expectUpgradeStep(t, "2.7.2", "old", oldNodes)
-			if rc.completeUpgradeIfDone(decide.Step{Converged: true}); rc.cluster.Status.Upgrade != nil {
+			if rc.rolloutPlanner().completeUpgradeIfDone(decide.Step{Converged: true}); rc.cluster.Status.Upgrade != nil {
 				t.Errorf("%s upgrade to %s is still in progress", strategy, version)
 			}
 		}
@@ -126,7 +126,7 @@ func TestBlueGreenRollback(t *testing.T) {
 	rc.observed.raft.Servers[render.PodName(rc.cluster, 3)] = &api.AutopilotServer{Healthy: true, Version: "2.7.3", Status: "voter"}
 	rc.expectUpgradeStep(t, "2.7.3", "new", decide.Range{Start: 3, Size: 3})
 
-	rc.setRaftStatus(decide.Step{Converged: true})
+	rc.setRaftStatus(rc.observed, rc.tls, decide.Step{Converged: true})
 	rc.cluster.Spec.Version, rc.cluster.Spec.Image, rc.observed.raft = "2.7.2", "old", nil
 	oldPVC := rc.observed.pvcs[render.PVCName(render.PodName(rc.cluster, 0))]
 	oldPVC.Annotations = map[string]string{AnnotationReplace: "yes"}
@@ -145,7 +145,7 @@ func TestRollingDowngradeIsBlockedWithoutLeader(t *testing.T) {
 	rc.setDeployedVersion("2.7.3", "new")
 	rc.observed.raft.Servers[render.PodName(rc.cluster, 2)].Version = "2.7.3"
 	rc.expectUpgradeStep(t, "2.7.3", "new", oldNodes)
-	rc.setRaftStatus(decide.Step{Converged: true})
+	rc.setRaftStatus(rc.observed, rc.tls, decide.Step{Converged: true})
 	rc.cluster.Spec.Version, rc.cluster.Spec.Image, rc.observed.raft = "2.7.2", "old", nil
 	for range 2 {
 		rc.expectUpgradeStep(t, "2.7.3", "new", oldNodes)
@@ -218,7 +218,7 @@ func TestUpgradeWithoutLeader(t *testing.T) {
 		rc.expectUpgradeStep(t, "2.7.2", "old", oldNodes)
 		rc.expectUpgradeStep(t, "2.7.2", image, oldNodes)
 		rc.tls.data = map[string][]byte{}
-		rc.setRaftStatus(decide.Step{Converged: true})
+		rc.setRaftStatus(rc.observed, rc.tls, decide.Step{Converged: true})
 		message := findCondition(rc.cluster.Status.Conditions, v1alpha1.ConditionRaftHealthy).Message
 		if got, want := strings.Contains(message, "spec.snapshots"), image == "old"; got != want {
 			t.Errorf("%s: message %q mentions spec.snapshots = %t, want %t", version, message, got, want)

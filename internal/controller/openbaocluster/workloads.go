@@ -54,8 +54,10 @@ func (rc *reconciliation) reconcileWorkloads(ctx context.Context) error {
 	if err := rc.reconcileRevisions(ctx, render.NewRevision(effective, *desired)); err != nil {
 		return err
 	}
-	step := rc.planNextStep(desired)
-	rc.selectTemplates(desired, step)
+	planner := newRolloutPlanner(rc, rc.tls, rc.observed, plan.phase, rc.revisions, rc.restartsBlocked, upgrade.blocked)
+	step := planner.planNextStep(desired)
+	planner.selectTemplates(desired, step)
+	rc.rolledOut = step.Converged && meta.IsStatusConditionTrue(rc.cluster.Status.Conditions, v1alpha1.ConditionRaftHealthy)
 	if recreating, err := rc.reconcilePVCTemplates(ctx); recreating || err != nil {
 		return err
 	}
@@ -76,41 +78,6 @@ func (rc *reconciliation) reconcileWorkloads(ctx context.Context) error {
 	}
 	rc.steppedDown = step.Action == decide.StepDown
 	return errors.Join(membership.reconcileReadReplicaRemoval(ctx), membership.deletePodsWithoutPVC(ctx), rc.pruneServerConfigs(ctx))
-}
-
-// nextStepBeforeInit returns a Restart step for a failing pod whose spec has been corrected,
-// because the OnDelete strategy does not replace it. It never restarts a running container that may
-// be initializing the cluster.
-func (rc *reconciliation) nextStepBeforeInit() decide.Step {
-	step := decide.Next(rc.observed.membershipState(rc.revisions, rc.restartsBlocked))
-	if step.Action != decide.Restart {
-		return decide.Step{}
-	}
-	for _, c := range rc.observed.pods[render.PodName(rc.cluster, step.Ordinal)].Status.ContainerStatuses {
-		if rc.initPhase == initNewCluster && c.Name == render.ContainerName && c.State.Running != nil {
-			return decide.Step{}
-		}
-	}
-	return step
-}
-
-// planNextStep chooses the next membership change, reports it in the status and sets the voter
-// ordinals in desired.
-func (rc *reconciliation) planNextStep(desired *render.DesiredState) decide.Step {
-	if !rc.cluster.Status.Initialized {
-		if rc.observed.hasReadyVoter() {
-			return decide.Step{}
-		}
-		return rc.nextStepBeforeInit()
-	}
-	rc.updateLeaderTransfer()
-	step := rc.limitStepDowns(decide.Next(rc.observed.membershipState(rc.revisions, rc.restartsBlocked)))
-	desired.StartOrdinal, desired.Voters = step.Ordinals.Start, step.Ordinals.Size
-	rc.setRaftStatus(step)
-	rc.rolledOut = step.Converged && meta.IsStatusConditionTrue(rc.cluster.Status.Conditions, v1alpha1.ConditionRaftHealthy)
-	rc.completeUpgradeIfDone(step)
-	rc.setRolloutStatus(step)
-	return step
 }
 
 func (w workloadState) hasReadyVoter() bool {
