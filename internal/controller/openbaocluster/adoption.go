@@ -17,11 +17,11 @@ import (
 // checkPVCOwnership returns an error that wraps an *apply.OwnershipError if set would mount a PVC
 // without the cluster's label. A StatefulSet uses any PVC with a matching name, which may hold the data
 // of another installation.
-func (rc *reconciliation) checkPVCOwnership(ctx context.Context, set *appsv1.StatefulSet) error {
+func (r *objectReconciler) checkPVCOwnership(ctx context.Context, set *appsv1.StatefulSet) error {
 	var unobserved []string
 	ordinals := ordinalRange(set)
 	for i := range ordinals.Size {
-		if name := render.PVCName(fmt.Sprintf("%s-%d", set.Name, ordinals.Start+i)); rc.observed.pvcs[name] == nil {
+		if name := render.PVCName(fmt.Sprintf("%s-%d", set.Name, ordinals.Start+i)); r.observed.pvcs[name] == nil {
 			unobserved = append(unobserved, name)
 		}
 	}
@@ -29,13 +29,13 @@ func (rc *reconciliation) checkPVCOwnership(ctx context.Context, set *appsv1.Sta
 		return nil
 	}
 	pvcs := &corev1.PersistentVolumeClaimList{}
-	if err := rc.apiReader.List(ctx, pvcs, client.InNamespace(set.Namespace)); err != nil {
+	if err := r.apiReader.List(ctx, pvcs, client.InNamespace(set.Namespace)); err != nil {
 		return fmt.Errorf("listing PVCs: %w", err)
 	}
 	for _, pvc := range pvcs.Items {
-		if slices.Contains(unobserved, pvc.Name) && pvc.Labels[render.LabelCluster] != rc.cluster.Name {
+		if slices.Contains(unobserved, pvc.Name) && pvc.Labels[render.LabelCluster] != r.cluster.Name {
 			return fmt.Errorf("%w. If it holds this cluster's data, run `kubectl -n %s label pvc %s %s=%s` instead",
-				&apply.OwnershipError{Kind: "PVC", Name: pvc.Name}, pvc.Namespace, pvc.Name, render.LabelCluster, rc.cluster.Name)
+				&apply.OwnershipError{Kind: "PVC", Name: pvc.Name}, pvc.Namespace, pvc.Name, render.LabelCluster, r.cluster.Name)
 		}
 	}
 	return nil
@@ -43,8 +43,8 @@ func (rc *reconciliation) checkPVCOwnership(ctx context.Context, set *appsv1.Sta
 
 // clearOwnershipConflict resets the Available condition after a conflict is resolved. No other step
 // sets that condition before initialization.
-func (rc *reconciliation) clearOwnershipConflict() {
-	if findCondition(rc.cluster.Status.Conditions, v1alpha1.ConditionAvailable).Reason == reasonOwnershipConflict {
-		rc.removeCondition(v1alpha1.ConditionAvailable)
+func (r *objectReconciler) clearOwnershipConflict() {
+	if findCondition(r.cluster.Status.Conditions, v1alpha1.ConditionAvailable).Reason == reasonOwnershipConflict {
+		r.removeCondition(v1alpha1.ConditionAvailable)
 	}
 }

@@ -68,3 +68,7 @@ func (rc *reconciliation) membership() *membershipReconciler {
 func (rc *reconciliation) rolloutPlanner() *rolloutPlanner {
 	return newRolloutPlanner(rc, rc.tls, rc.observed, rc.initPhase, rc.revisions, rc.restartsBlocked, rc.upgradeBlocked)
 }
+
+func (rc *reconciliation) objects() *objectReconciler {
+	return newObjectReconciler(rc, rc.observed, rc.revisions, rc.restartsBlocked)
+}

@@ -58,7 +58,7 @@ func TestScalingUpRejectsForeignPVC(t *testing.T) {
 	g.Expect(f.client.Create(t.Context(), &corev1.PersistentVolumeClaim{ObjectMeta: namedMeta("data-bao-3")})).To(gomega.Succeed())
 	for replicas, want := range map[int32]bool{3: false, 4: true} {
 		set := &appsv1.StatefulSet{ObjectMeta: namedMeta("bao"), Spec: appsv1.StatefulSetSpec{Replicas: &replicas}}
-		_, conflict := errors.AsType[*apply.OwnershipError](f.checkPVCOwnership(t.Context(), set))
+		_, conflict := errors.AsType[*apply.OwnershipError](f.objects().checkPVCOwnership(t.Context(), set))
 		g.Expect(conflict).To(gomega.Equal(want), "%d replicas", replicas)
 	}
 }

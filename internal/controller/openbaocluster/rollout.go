@@ -3,7 +3,6 @@ package openbaocluster
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -11,7 +10,6 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/baokms/baokms/api/v1alpha1"
 	"github.com/baokms/baokms/internal/controller/openbaocluster/certs"
@@ -235,37 +233,4 @@ func (p *rolloutPlanner) setRolloutStatus(step decide.Step) {
 	default:
 		p.markTrue(v1alpha1.ConditionUpToDate, reasonRolledOut, "All pods have revision %s.", p.revisions.update.Name)
 	}
-}
-
-// pruneServerConfigs deletes the ConfigMaps of earlier revisions once no pod can need them.
-func (rc *reconciliation) pruneServerConfigs(ctx context.Context) error {
-	c, list := rc.cluster, &corev1.ConfigMapList{}
-	if err := rc.client.List(ctx, list, client.InNamespace(c.Namespace), client.MatchingLabels(render.ServerConfigSelector(c))); err != nil {
-		return fmt.Errorf("listing ConfigMaps: %w", err)
-	}
-	for _, configMap := range list.Items {
-		if !rc.isConfigMapInUse(configMap.Name) && rc.writer.Owns(&configMap) {
-			if err := rc.writer.Delete(ctx, &configMap); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}
-
-// isConfigMapInUse reports whether a revision, StatefulSet or pod mounts a ConfigMap.
-func (rc *reconciliation) isConfigMapInUse(name string) bool {
-	volumes := slices.Clone(rc.revisions.update.Voter.Spec.Volumes)
-	if lastGood := rc.revisions.lastGood; lastGood != nil {
-		volumes = append(volumes, lastGood.Voter.Spec.Volumes...)
-	}
-	for _, set := range []*appsv1.StatefulSet{rc.observed.voters, rc.observed.readReplicas} {
-		if set != nil {
-			volumes = append(volumes, set.Spec.Template.Spec.Volumes...)
-		}
-	}
-	for _, pod := range rc.observed.pods {
-		volumes = append(volumes, pod.Spec.Volumes...)
-	}
-	return slices.ContainsFunc(volumes, func(v corev1.Volume) bool { return v.ConfigMap != nil && v.ConfigMap.Name == name })
 }

@@ -156,7 +156,7 @@ func TestPruningKeepsLastGoodConfiguration(t *testing.T) {
 	rc.resetObserved()
 	key := objectKey("keys", render.ServerConfigMapName(rc.cluster, rc.revisions.lastGood.Config))
 	for _, wantKept := range []bool{true, false} {
-		if err := rc.pruneServerConfigs(t.Context()); err != nil {
+		if err := rc.objects().pruneServerConfigs(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		if err := rc.client.Get(t.Context(), key, &corev1.ConfigMap{}); (err == nil) != wantKept {
@@ -230,7 +230,7 @@ func TestSizeChangeOrphansPodsOfOneStatefulSet(t *testing.T) {
 				return nil
 			},
 		})
-		if _, err := rc.reconcilePVCTemplates(t.Context()); err != nil || deletions != c.wantDeletions {
+		if _, err := rc.objects().reconcilePVCTemplates(t.Context()); err != nil || deletions != c.wantDeletions {
 			t.Errorf("%s: got %d deletions (error: %v), want %d", name, deletions, err, c.wantDeletions)
 		}
 	}

@@ -8,11 +8,9 @@ import (
 	"strings"
 	"time"
 
-	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/resource"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/baokms/baokms/api/v1alpha1"
@@ -81,29 +79,6 @@ func (rc *reconciliation) reconcileStorage(ctx context.Context) error {
 // the request of an unfinished expansion, but only to a size above the current capacity.
 func needsNewRequest(pvc *corev1.PersistentVolumeClaim, size resource.Quantity) bool {
 	return pvc.Status.Capacity.Storage().Cmp(size) < 0 && !pvc.Spec.Resources.Requests.Storage().Equal(size)
-}
-
-// reconcilePVCTemplates makes new volumes receive spec.storage.size. The template is immutable, so
-// it deletes one StatefulSet at a time without its pods, and a later reconciliation re-creates it.
-// It reports whether a deletion is in progress, during which no pod may be deleted.
-func (rc *reconciliation) reconcilePVCTemplates(ctx context.Context) (bool, error) {
-	sets := []*appsv1.StatefulSet{rc.observed.voters, rc.observed.readReplicas}
-	if slices.Contains(sets, nil) || rc.observed.raft == nil {
-		return false, nil
-	}
-	if slices.ContainsFunc(sets, func(set *appsv1.StatefulSet) bool { return !set.DeletionTimestamp.IsZero() }) {
-		return true, nil
-	}
-	if rc.cluster.Status.Upgrade != nil || rc.revisions.isUnproven() || rc.restartsBlocked != "" {
-		return false, nil
-	}
-	for _, set := range sets {
-		templates := set.Spec.VolumeClaimTemplates
-		if len(templates) > 0 && !templates[0].Spec.Resources.Requests.Storage().Equal(rc.cluster.Spec.Storage.Size) {
-			return true, rc.writer.Delete(ctx, set, client.PropagationPolicy(metav1.DeletePropagationOrphan))
-		}
-	}
-	return false, nil
 }
 
 // resizeFailure returns the storage driver's resize error, or an empty string.

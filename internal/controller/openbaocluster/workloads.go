@@ -5,7 +5,6 @@ import (
 	"errors"
 	"slices"
 
-	appsv1 "k8s.io/api/apps/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
@@ -58,11 +57,12 @@ func (rc *reconciliation) reconcileWorkloads(ctx context.Context) error {
 	step := planner.planNextStep(desired)
 	planner.selectTemplates(desired, step)
 	rc.rolledOut = step.Converged && meta.IsStatusConditionTrue(rc.cluster.Status.Conditions, v1alpha1.ConditionRaftHealthy)
-	if recreating, err := rc.reconcilePVCTemplates(ctx); recreating || err != nil {
+	objects := newObjectReconciler(rc, rc.observed, rc.revisions, rc.restartsBlocked)
+	if recreating, err := objects.reconcilePVCTemplates(ctx); recreating || err != nil {
 		return err
 	}
 
-	err = rc.reconcileObjects(ctx, effective, *desired)
+	err = objects.reconcile(ctx, effective, *desired)
 	if _, ok := errors.AsType[*apply.OwnershipError](err); ok && !rc.cluster.Status.Initialized {
 		// After initialization, Available reflects only the Raft state.
 		rc.markFalse(v1alpha1.ConditionAvailable, reasonOwnershipConflict, "%s.", formatError(err))
@@ -71,42 +71,15 @@ func (rc *reconciliation) reconcileWorkloads(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	rc.clearOwnershipConflict()
+	objects.clearOwnershipConflict()
 	membership := newMembershipReconciler(rc, rc.connector(), rc.observed)
 	if err := membership.reconcile(ctx, step); err != nil {
 		return err
 	}
 	rc.steppedDown = step.Action == decide.StepDown
-	return errors.Join(membership.reconcileReadReplicaRemoval(ctx), membership.deletePodsWithoutPVC(ctx), rc.pruneServerConfigs(ctx))
+	return errors.Join(membership.reconcileReadReplicaRemoval(ctx), membership.deletePodsWithoutPVC(ctx), objects.pruneServerConfigs(ctx))
 }
 
 func (w workloadState) hasReadyVoter() bool {
 	return slices.ContainsFunc(w.voterPodNames(), func(pod string) bool { return isPodReady(w.pods[pod]) })
-}
-
-// reconcileObjects renders and applies the cluster's objects. effective is the cluster with the
-// version and image that new pods may run.
-func (rc *reconciliation) reconcileObjects(ctx context.Context, effective *v1alpha1.OpenBaoCluster, desired render.DesiredState) error {
-	for _, object := range render.Objects(effective, desired) {
-		if set, ok := object.(*appsv1.StatefulSet); ok {
-			if err := rc.checkPVCOwnership(ctx, set); err != nil {
-				return err
-			}
-			rc.preservePVCTemplateSize(set)
-		}
-		if err := rc.writer.Apply(ctx, object); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// preservePVCTemplateSize copies the storage request from the existing StatefulSet, because
-// volumeClaimTemplates is immutable. See reconcilePVCTemplates.
-func (rc *reconciliation) preservePVCTemplateSize(desired *appsv1.StatefulSet) {
-	for _, existing := range []*appsv1.StatefulSet{rc.observed.voters, rc.observed.readReplicas} {
-		if existing != nil && existing.Name == desired.Name && len(existing.Spec.VolumeClaimTemplates) > 0 {
-			desired.Spec.VolumeClaimTemplates[0].Spec.Resources.Requests = existing.Spec.VolumeClaimTemplates[0].Spec.Resources.Requests
-		}
-	}
 }
