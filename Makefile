@@ -112,7 +112,7 @@ docs-serve: build $(BIN)/mkdocs ## Preview the documentation site at http://127.
 ##@ Test
 
 # `make lint` runs go vet.
-GO_TEST := go test -vet=off -timeout 45m
+GO_TEST := go test -vet=off -timeout 45m $(TESTFLAGS)
 # The test cache does not track the binaries that these tests start.
 GO_TEST_UNCACHED := $(GO_TEST) -count=1
 

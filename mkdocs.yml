@@ -169,6 +169,4 @@ nav:
           - design/openbao-seal.md
           - design/release.md
           - design/testing.md
-          - design/official-tests.md
-          - design/real-node.md
           - design/style.md

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Extracts test tools from Debian packages into bin/tools: Prometheus and promtool for the alert
-# tests, unless both are in PATH, the container runtime and SSH for test/e2e/node, the databases for
+# tests, unless both are in PATH, the container runtime and SSH for the test nodes, the databases for
 # test/e2e/kine, and a registry and skopeo for hack/release. Ansible comes from PyPI. The script
 # installs no system packages, does not require root, and prints nothing if the tools are present.
 set -euo pipefail

@@ -125,8 +125,8 @@ func testRestoreAfterRetirement(t *testing.T, n *node.Node) {
 }
 
 // testPowerFailure reboots the node and starts OpenBao only after the given outage. The API server
-// must then read and write Secrets without intervention. Its /readyz endpoint recovers later (see
-// docs/design/real-node.md).
+// must then read and write Secrets without intervention. Its /readyz endpoint recovers later,
+// because its Secret informer backs off for up to a minute.
 func testPowerFailure(t *testing.T, n *node.Node, outage time.Duration) {
 	t.Helper()
 	n.PowerCycle(t)

@@ -1,6 +1,6 @@
-// Package kmstest provides the control plane fixture and the provider assertions that
-// test/integration/provider and test/e2e share. Helpers that do not return an error fail the test
-// instead, and all servers stop when the test ends.
+// Package kmstest provides the control plane fixture and the provider assertions that several
+// suites share. Helpers that do not return an error fail the test instead, and all servers
+// stop when the test ends.
 package kmstest
 
 import (
