@@ -66,7 +66,6 @@ nav:
       - k3s and RKE2: install/k3s.md
       - Talos: install/talos.md
       - hosted.md
-      - openshift.md
       - install/manual.md
       - install/init.md
       - install/migrate.md

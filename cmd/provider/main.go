@@ -29,8 +29,6 @@ type app struct {
 	getenv         func(string) string
 	// serve runs the provider until ctx is canceled.
 	serve func(ctx context.Context, o serve.Options) error
-	// vaultFlags holds the arguments in vault-kube-kms compatibility mode, and is nil otherwise.
-	vaultFlags []string
 	// log buffers the standard error output of serve. It is nil for other commands.
 	log *observe.Queue
 }
@@ -48,9 +46,6 @@ func (a *app) run(ctx context.Context, args []string) int {
 	if err := hardenProcess(); err != nil {
 		fmt.Fprintf(a.stderr, "%s: %v\n", program, err)
 		return cli.ExitRuntime
-	}
-	if config.AreVaultFlags(args) { // started by OpenShift as a KMS plugin
-		a.vaultFlags, args = args, []string{"serve"}
 	}
 	code := cli.Run(ctx, a.newRootCommand(), args, formatConfigError)
 	if a.log != nil {

@@ -35,10 +35,7 @@ The exit code is 3 if the configuration is invalid, and 5 if startup fails.`,
 		signal.Ignore(syscall.SIGPIPE)
 		a.log = observe.NewQueue(a.stderr)
 		cmd.SetErr(a.log)
-		o := serve.Options{VaultFlags: a.vaultFlags, Dev: *dev, Getenv: a.getenv, Build: version.Get(), Logs: a.log}
-		if o.VaultFlags == nil {
-			o.ConfigPath = config.Path(*path, a.getenv)
-		}
+		o := serve.Options{ConfigPath: config.Path(*path, a.getenv), Dev: *dev, Getenv: a.getenv, Build: version.Get(), Logs: a.log}
 		err := a.serve(cmd.Context(), o)
 		var configErr *config.Error
 		if err == nil || errors.As(err, &configErr) {

@@ -58,25 +58,21 @@ func newReadiness(v *status.View, now time.Time) readiness {
 	return r
 }
 
-// HealthHandler serves /live and /ready, and the aliases /healthz and /readyz that OpenShift
-// probes. /live always returns 200. /ready returns 200 if the current status view is healthy, and
-// 503 otherwise.
+// HealthHandler serves /live and /ready. /live always returns 200. /ready returns 200 if the
+// current status view is healthy, and 503 otherwise.
 func HealthHandler(current *status.Current) http.Handler {
 	mux := http.NewServeMux()
-	live := func(w http.ResponseWriter, _ *http.Request) {
+	mux.HandleFunc("GET /live", func(w http.ResponseWriter, _ *http.Request) {
 		writeResponse(w, http.StatusOK, map[string]string{"status": "live"})
-	}
-	ready := func(w http.ResponseWriter, _ *http.Request) {
+	})
+	mux.HandleFunc("GET /ready", func(w http.ResponseWriter, _ *http.Request) {
 		r := newReadiness(current.Load(), time.Now())
 		code := http.StatusOK
 		if r.Status != "ready" {
 			code = http.StatusServiceUnavailable
 		}
 		writeResponse(w, code, r)
-	}
-	for path, handler := range map[string]http.HandlerFunc{"/live": live, "/healthz": live, "/ready": ready, "/readyz": ready} {
-		mux.HandleFunc("GET "+path, handler)
-	}
+	})
 	return mux
 }
 

@@ -117,15 +117,11 @@ func TestReady(t *testing.T) {
 					current.Store(c.view())
 				}
 				time.Sleep(c.age) // synthetic time
-				for _, path := range []string{"/ready", "/readyz"} {
-					if code, got := getJSON(t, HealthHandler(&current), path); code != c.code || !reflect.DeepEqual(got, c.want) {
-						t.Errorf("%s = %d %v,\nwant %d %v", path, code, got, c.code, c.want)
-					}
+				if code, got := getJSON(t, HealthHandler(&current), "/ready"); code != c.code || !reflect.DeepEqual(got, c.want) {
+					t.Errorf("/ready = %d %v,\nwant %d %v", code, got, c.code, c.want)
 				}
-				for _, path := range []string{"/live", "/healthz"} {
-					if code, got := getJSON(t, HealthHandler(&current), path); code != 200 || !reflect.DeepEqual(got, object{"status": "live"}) {
-						t.Errorf("%s = %d %v, want 200 regardless of readiness", path, code, got)
-					}
+				if code, got := getJSON(t, HealthHandler(&current), "/live"); code != 200 || !reflect.DeepEqual(got, object{"status": "live"}) {
+					t.Errorf("/live = %d %v, want 200 regardless of readiness", code, got)
 				}
 			})
 		})

@@ -15,7 +15,6 @@ import (
 	"errors"
 	"log/slog"
 	"net"
-	"os"
 	"runtime"
 	"time"
 
@@ -36,8 +35,6 @@ const drainTimeout = 5 * time.Second
 type Options struct {
 	// ConfigPath is the path of the configuration file.
 	ConfigPath string
-	// VaultFlags are vault-kube-kms arguments. If not nil, they replace the configuration file.
-	VaultFlags []string
 	// Dev allows plain HTTP to an OpenBao server on a loopback address.
 	Dev bool
 	// Getenv looks up the environment variables that override the configuration.
@@ -69,11 +66,7 @@ func Run(ctx context.Context, o Options) error {
 	if o.Dev {
 		opts = append(opts, config.AllowPlainHTTP)
 	}
-	load := func() (*config.Config, error) { return config.Load(o.ConfigPath, opts...) }
-	if o.VaultFlags != nil {
-		load = func() (*config.Config, error) { return config.FromVaultFlags(o.VaultFlags, os.Getegid()) }
-	}
-	c, err := load()
+	c, err := config.Load(o.ConfigPath, opts...)
 	if err != nil {
 		return err
 	}

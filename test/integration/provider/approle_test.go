@@ -15,17 +15,43 @@ import (
 	"github.com/baokms/baokms/test/framework/testenv"
 )
 
+// appRoleFields returns the configuration fields that replace JWT authentication with AppRole.
+func appRoleFields(secretIDFile string) map[string]any {
+	return map[string]any{
+		"auth.method": "approle", "auth.jwt.mountPath": nil, "auth.jwt.role": nil, "auth.jwt.jwtFile": nil,
+		"auth.approle": map[string]any{"mountPath": framework.AppRoleMount, "roleId": framework.JWTRole, "secretIdFile": secretIDFile},
+	}
+}
+
 // startWithSecretID starts an AppRole provider without waiting, and also returns its secret ID file.
 func startWithSecretID(t *testing.T, bao *framework.OpenBao, secretID string) (*framework.Provider, string) {
 	t.Helper()
 	file := filepath.Join(testenv.Dir(t), "secret-id")
 	must(t, os.WriteFile(file, []byte(secretID), 0o600))
-	files := testenv.ProviderFiles(t, bao, framework.ProviderConfig{Fields: map[string]any{
-		"server.bindSocket": "atStart", "auth.method": "approle",
-		"auth.jwt.mountPath": nil, "auth.jwt.role": nil, "auth.jwt.jwtFile": nil,
-		"auth.approle": map[string]any{"mountPath": framework.AppRoleMount, "roleId": framework.JWTRole, "secretIdFile": file},
-	}})
+	fields := appRoleFields(file)
+	fields["server.bindSocket"] = "atStart"
+	files := testenv.ProviderFiles(t, bao, framework.ProviderConfig{Fields: fields})
 	return testenv.StartProvider(t, framework.ProviderOptions{Files: files, NoWait: true}), file
+}
+
+// Replicas without persistent state share one secret ID, and must be interchangeable.
+func TestAppRoleReplicasInMemoryMode(t *testing.T) {
+	t.Parallel()
+	bao := kmstest.StartOpenBao(t)
+	must(t, bao.EnableAppRole(t.Context(), nil))
+	file := filepath.Join(testenv.Dir(t), "secret-id")
+	must(t, bao.WriteSecretID(t.Context(), file, nil))
+	fields := appRoleFields(file)
+	fields["state.mode"], fields["state.path"], fields["auth.namespace"] = "memory", nil, "root"
+	first := testenv.Provider(t, bao, framework.ProviderConfig{Fields: fields})
+	second := testenv.Provider(t, bao, framework.ProviderConfig{Fields: fields})
+
+	fromFirst, fromSecond := kmstest.EncryptSeed(t, first), kmstest.EncryptSeed(t, second)
+	if fromFirst.KeyId != fromSecond.KeyId {
+		t.Errorf("the replicas have the key IDs %s and %s, want equal IDs", fromFirst.KeyId, fromSecond.KeyId)
+	}
+	kmstest.AssertDecrypt(t, second, fromFirst, codes.OK)
+	kmstest.AssertDecrypt(t, first, fromSecond, codes.OK)
 }
 
 // OpenBao first rejects a secret ID and later accepts it, as when an outdated snapshot is replaced
