@@ -15,8 +15,8 @@ func (a *app) newVerifyRotationCommand() *cobra.Command {
 		Aliases: []string{"rotation-plan"}, // a command of openbao-kubernetes-kms
 		Short:   "Show key versions and check this node before a rewrite",
 		Long: `verify-rotation compares the key versions in this node's registry with those in
-OpenBao, and predicts the next rotation step and its time. If the key cannot be
-read, it shows the local state, marked as not compared. It changes nothing.
+OpenBao, and shows the pending version and its promotion time. If the key cannot
+be read, it shows the local state, marked as not compared. It changes nothing.
 
 The command also runs the local checks that must pass before you rewrite data
 or retire old key versions. It reports limited confidence, because one

@@ -116,7 +116,11 @@ func (e *checkEnv) checkTokenLimits(ttl time.Duration, uses int) report.Check {
 		if short {
 			next += "; and " + raiseTTL
 		}
-		message += "; the token is limited to " + formatCount(uses, "request") + ": each KMS call uses one, so calls fail at the limit"
+		noun := "requests"
+		if uses == 1 {
+			noun = "request"
+		}
+		message += fmt.Sprintf("; the token is limited to %d %s: each KMS call uses one, so calls fail at the limit", uses, noun)
 		return newFailure(reasonTokenUses, message, next)
 	case short:
 		return newWarning(reasonTokenShort, message, raiseTTL)

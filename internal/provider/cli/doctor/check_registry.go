@@ -220,14 +220,12 @@ func checkCheckpoint(ctx context.Context, e *checkEnv) report.Check {
 	s := e.loadState(ctx)
 	switch {
 	case s.CheckpointErr != nil:
-		e.checkpointErr = s.CheckpointErr
 		return failFromProblem(reasonCheckpoint, s.CheckpointErr)
 	case s.Registry == nil && s.err != nil && !isStateDirMissing(s.err):
 		return newSkipBlockedBy(registryState)
 	case s.Registry == nil:
 		return newSkip("no state file or checkpoint exists yet")
 	case s.err != nil:
-		e.checkpointErr = s.err
 		return failFromProblem(reasonCheckpoint, s.err)
 	case s.Interrupted && s.Registry.Generation() == 1: // At generation 1, an interrupted save leaves no checkpoint.
 		return newPass("no checkpoint exists yet: the provider writes it on its next start")

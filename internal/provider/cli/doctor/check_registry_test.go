@@ -9,7 +9,6 @@ import (
 	"github.com/baokms/baokms/internal/provider/fault"
 	"github.com/baokms/baokms/internal/provider/openbao"
 	"github.com/baokms/baokms/internal/provider/transit"
-	"github.com/baokms/baokms/internal/testutil/goldentest"
 )
 
 // If the key is rotated and observed by the provider between the metadata read and the state file
@@ -83,7 +82,6 @@ func TestChecksWithInMemoryState(t *testing.T) {
 	if r.Registry != nil || r.Rotation.ActiveVersion != 2 || !r.Transit.Versions[0].Known {
 		t.Errorf("got %+v, %+v, %+v; want no registry section, version 2 active and version 1 known", r.Registry, r.Rotation, r.Transit)
 	}
-	goldentest.Check(t, "testdata/rotation-plan-in-memory.txt", formatEvents(r))
 
 	s.config.State.RetiredBefore = 4
 	wantFail("retired_too_far", "3", "state.retiredBefore").assert(t, registryState, checkState(t.Context(), s.checkEnv))

@@ -92,8 +92,6 @@ type checkEnv struct {
 	// interrupted is true if the state file is the direct successor of its checkpoint, which means
 	// that a save is in progress or was interrupted.
 	interrupted bool
-	// checkpointErr is the error reported by registry.checkpoint.
-	checkpointErr error
 
 	encryption *encryptionConfig // set by encryptionconfig.provider; nil if the file is unreadable
 

@@ -12,6 +12,7 @@ import (
 	"github.com/baokms/baokms/internal/provider/registry"
 	"github.com/baokms/baokms/internal/provider/status"
 	"github.com/baokms/baokms/internal/provider/transit"
+	"github.com/baokms/baokms/internal/text"
 )
 
 // hasMetadata reports whether the key metadata was read from OpenBao.
@@ -146,7 +147,7 @@ func (e *checkEnv) failIfNotCompared(checks []report.Check) []report.Check {
 const reasonNotEvaluated = "not_judged"
 
 // VerifyRotation reruns the preflight checks of the node report, including a round trip with random
-// data, and adds the rotation plan. It changes nothing in OpenBao.
+// data, and adds the rotation state. It changes nothing in OpenBao.
 //
 // Administrators use the report to approve the next step of a rotation. A skipped check therefore
 // prevents a pass, and the report lists the facts that a single node cannot verify. See
@@ -162,7 +163,7 @@ func (e *checkEnv) buildVerificationReport(ctx context.Context, checks []report.
 	r := e.buildRotationReport(ctx, checks)
 	r.Checks = e.warnOnSkipped(r.Checks)
 	r.Confidence, r.Limitations = report.ConfidenceLimited, slices.Clone(report.Limitations)
-	r.Next = append(r.Next, e.nextSteps(r)...)
+	r.Next = e.nextSteps(r)
 	return r
 }
 
@@ -221,4 +222,13 @@ func (e *checkEnv) nextSteps(r *output.Report) []output.Step {
 		})
 	}
 	return steps
+}
+
+// formatVersions returns a phrase such as "version 2" or "versions 2, 3".
+func formatVersions(list []int) string {
+	noun := "version "
+	if len(list) > 1 {
+		noun = "versions "
+	}
+	return noun + text.FormatList(list)
 }

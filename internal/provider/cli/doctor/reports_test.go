@@ -120,7 +120,9 @@ func TestRotationReportListsRemovedVersion(t *testing.T) {
 	if got := r.Registry.Snapshots[0]; string(got.State) != string(registry.Removed) || got.InTransit != output.Blocked {
 		t.Errorf("version 1 = %+v, want removed and blocked", got)
 	}
-	goldentest.Check(t, "testdata/rotation-plan-removed.txt", formatEvents(r))
+	if got := r.Rotation; got.State != report.RotationActive || got.ActiveVersion != 2 {
+		t.Errorf("Rotation = %+v, want version 2 active", got)
+	}
 }
 
 func TestVerifyRotationReports(t *testing.T) {

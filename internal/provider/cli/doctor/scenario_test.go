@@ -163,13 +163,7 @@ func formatRotation(t *testing.T, e *checkEnv, r *output.Report) string {
 	if p := r.Rotation.Pending; p != nil {
 		fmt.Fprintf(&b, ", version %d has %d of %d observations", p.TransitVersion, p.Observations, p.Required)
 	}
-	events := formatEvents(r)
-	if err := e.buildForecast(t.Context(), r.Checks).metadataErr; err != nil {
-		// Keep the wording of package registry out of the golden file.
-		p := asRegistryProblem(err)
-		events = strings.ReplaceAll(events, p.Message(), "<"+p.Code+">")
-	}
-	b.WriteString("\n" + events)
+	b.WriteString("\n")
 	for _, step := range r.Next {
 		b.WriteString("- " + step.Text + "\n")
 		for _, command := range step.Commands {
@@ -186,13 +180,4 @@ func keyIDsOf(e *checkEnv) (ids []string) {
 		}
 	}
 	return ids
-}
-
-// formatEvents formats the upcoming events, one per line.
-func formatEvents(r *output.Report) string {
-	var b strings.Builder
-	for _, event := range r.Rotation.Upcoming {
-		fmt.Fprintf(&b, "%s [%s]\n", event.Description, event.When)
-	}
-	return b.String()
 }

@@ -137,7 +137,7 @@ func invalidConfigReport() *Report {
 	return (&Report{GeneratedAt: testTime, Checks: checks}).Finalize(KindRotation)
 }
 
-// pendingRotationReport returns the rotation plan of a node with a pending version.
+// pendingRotationReport returns the rotation report of a node with a pending version.
 func pendingRotationReport() *Report {
 	r := &Report{
 		GeneratedAt: testTime, Provider: newProvider(),
@@ -157,14 +157,7 @@ func pendingRotationReport() *Report {
 			}},
 		Rotation: &Rotation{State: "pending", ActiveVersion: 2, ActiveKeyIDHash: hash2,
 			Pending: &report.Pending{Key: report.Key{KeyIDHash: hash3, TransitVersion: 3}, Observations: 2, Required: 3},
-			Upcoming: []Event{
-				{"version 4 replaces version 3 as the pending version, with 1 of 3 observations; version 3 can still decrypt",
-					"at the next metadata probe, within 30s"},
-				{"version 4 has 3 of 3 observations, and the activation delay of 2m0s begins", "2 probes later, 1m0s after that"},
-				{"version 4 is promoted; version 2 can still decrypt",
-					"at the first probe after the delay, at the earliest 3m30s from now"},
-				{"rewrite the stored objects, then retire the unused versions", ""},
-			}},
+		},
 	}
 	return r.Finalize(KindRotation)
 }
@@ -177,7 +170,6 @@ func stableRotationReport() *Report {
 		{2, "2026-05-01T10:00:00Z", true}, {3, "2026-11-12T04:03:00Z", true}}
 	r.Rotation.Pending = &report.Pending{Key: report.Key{KeyIDHash: hash3, TransitVersion: 3},
 		Observations: 3, Required: 3, Stable: true, EstimatedPromotion: "2026-11-12T04:06:30Z"}
-	r.Rotation.Upcoming = r.Rotation.Upcoming[3:]
 	r.Confidence = "limited"
 	r.Limitations = []string{
 		"whether the other nodes use the same key: compare the active keyIdHash of every node",

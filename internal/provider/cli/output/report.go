@@ -121,7 +121,7 @@ type TransitVersion struct {
 	Known bool `json:"known"`
 }
 
-// Rotation describes the node's rotation state and the expected next events.
+// Rotation describes the node's rotation state.
 type Rotation struct {
 	// State is "active" (no pending version), "pending", or "unknown" (there is no registry, or it
 	// was not compared with OpenBao).
@@ -131,17 +131,6 @@ type Rotation struct {
 	// Pending is the version awaiting promotion. Its estimated promotion time comes from the
 	// running provider.
 	Pending *report.Pending `json:"pending,omitempty"`
-	// Upcoming lists the expected events in order, assuming that nothing changes in OpenBao.
-	Upcoming []Event `json:"ahead,omitempty"`
-}
-
-// Event is an expected future step of a rotation.
-type Event struct {
-	// Description describes the event in one line.
-	Description string `json:"what"`
-	// When describes the timing, such as "at the next metadata probe, within 30s". It is empty if
-	// the event requires manual action.
-	When string `json:"when,omitempty"`
 }
 
 // Change is a retirement or restoration. Planned and applied changes use the same type so that an

@@ -110,7 +110,7 @@ func buildVersionRows(reg *Registry, transit *Transit) [][]string {
 	return sorted
 }
 
-// writeRotation writes the rotation state and the upcoming events.
+// writeRotation writes the rotation state.
 func (p page) writeRotation(r *Rotation) {
 	p.Heading(joinNonEmpty(": ", "Rotation", string(r.State)))
 	var facts []text.Field
@@ -132,16 +132,6 @@ func (p page) writeRotation(r *Rotation) {
 			text.Field{Name: "promotion", Value: promotion})
 	}
 	p.Fields(facts...)
-	if len(r.Upcoming) == 0 {
-		return
-	}
-	p.Heading("Upcoming events (assuming no changes in OpenBao)")
-	for i, e := range r.Upcoming {
-		indent := p.writeListItem(i, e.Description)
-		if e.When != "" {
-			p.Paragraph(strings.Repeat(" ", indent)+"when: ", indent+6, e.When)
-		}
-	}
 }
 
 func formatVersion(v int, keyIDHash string) string {

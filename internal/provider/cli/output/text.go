@@ -175,17 +175,10 @@ func (p page) writeConfidence(level string, limitations []string) {
 func (p page) writeNextSteps(steps []Step) {
 	p.Heading("Next steps")
 	for i, s := range steps {
-		indent := p.writeListItem(i, s.Text)
+		prefix := fmt.Sprintf("  %d. ", i+1)
+		p.Paragraph(prefix, len(prefix), s.Text)
 		for _, c := range s.Commands {
-			p.Command(indent+2, c)
+			p.Command(len(prefix)+2, c)
 		}
 	}
-}
-
-// writeListItem writes the list item with zero-based index i and returns the indentation of its
-// text.
-func (p page) writeListItem(i int, s string) int {
-	prefix := fmt.Sprintf("  %d. ", i+1)
-	p.Paragraph(prefix, len(prefix), s)
-	return len(prefix)
 }
