@@ -40,8 +40,8 @@ type changeOptions struct {
 	planContent            []byte
 }
 
-func addChangeFlags(cmd *cobra.Command, format *string) *changeOptions {
-	o := &changeOptions{configPath: addConfigFlag(cmd), format: format}
+func addChangeFlags(cmd *cobra.Command) *changeOptions {
+	o := &changeOptions{configPath: addConfigFlag(cmd), format: cli.AddOutputFlag(cmd)}
 	cmd.Flags().BoolVar(&o.apply, "apply", false, "apply the reviewed plan")
 	cmd.Flags().BoolVar(&o.dryRun, dryRunFlag, false, "only check the reviewed plan, while the provider is running; requires --apply")
 	cmd.Flags().BoolVar(&o.restart, restartFlag, false,

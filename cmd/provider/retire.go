@@ -1,29 +1,17 @@
 package main
 
 import (
-	"context"
 	"errors"
-	"fmt"
 	"math"
-	"os"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
-	"github.com/baokms/baokms/api/retirement"
 	"github.com/baokms/baokms/internal/cli"
-	"github.com/baokms/baokms/internal/provider/cli/output"
-	"github.com/baokms/baokms/internal/provider/cli/retire"
-	"github.com/baokms/baokms/internal/text"
 )
 
-const (
-	beforeVersionFlag = "before-version"
-	// outputPlan is the --output format that --plan reads.
-	outputPlan = "plan"
-)
+const beforeVersionFlag = "before-version"
 
 const restartHelp = `As root, --apply first checks the plan while the provider is running. It then
 stops the provider, saves the change, restarts the provider even after a
@@ -44,8 +32,8 @@ It rejects a file that was edited, is stale or belongs to another cluster, and
 needs no access to Kubernetes. With state.mode memory, it only verifies that
 state.retiredBefore matches the file.
 
-Without a manager, --before-version prints this node's plan. Save it as a file
-with --output plan, or apply it with --apply and --expected-state-hash.
+Without a manager, --before-version prints this node's plan. Review it, and
+apply it with --apply and --expected-state-hash.
 
 ` + restartHelp + `
 
@@ -55,28 +43,22 @@ retirement. restore-versions reverses it while OpenBao still has the version.`,
 		Example: `  # As root: apply a reviewed file
   bao-kms-provider retire-versions --apply --plan plan.yaml
 
-  # Without a manager: generate the file for this node
-  runuser -u openbao-kms -- bao-kms-provider retire-versions \
-    --before-version 3 --backups CHG-1043 --output plan > plan.yaml`,
+  # Without a manager: print the plan of this node, and apply it as root
+  runuser -u openbao-kms -- bao-kms-provider retire-versions --before-version 3
+  bao-kms-provider retire-versions --before-version 3 --apply \
+    --expected-state-hash sha256:HASH`,
 		Args: cobra.NoArgs,
 	}
-	format := cli.AddChoiceFlag(cmd, "output", "output format: text, json, or plan (a file for --plan)", cli.Text, cli.JSON, outputPlan)
-	o := addChangeFlags(cmd, format)
+	o := addChangeFlags(cmd)
 	cmd.Flags().IntVar(&o.request.BeforeVersion, beforeVersionFlag, 0, "lowest Transit key `version` to keep, at least 2")
 	cmd.Flags().StringVar(&o.planPath, planFlag, "", "reviewed plan `file`, or - for standard input; requires --apply")
 	cli.RegisterCompletion(cmd, planFlag, cobra.ShellCompDirectiveDefault)
-	backups := cmd.Flags().String("backups", "", "`text` that states why no backup needs the old versions; for --output plan")
-	cmd.PreRunE = func(cmd *cobra.Command, _ []string) error { return validateRetireFlags(cmd, o, *backups) }
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if *format == outputPlan {
-			return a.writePlanFile(cmd.Context(), o, *backups)
-		}
-		return a.runChange(cmd, o)
-	}
+	cmd.PreRunE = func(cmd *cobra.Command, _ []string) error { return validateRetireFlags(cmd, o) }
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return a.runChange(cmd, o) }
 	return cmd
 }
 
-func validateRetireFlags(cmd *cobra.Command, o *changeOptions, backups string) error {
+func validateRetireFlags(cmd *cobra.Command, o *changeOptions) error {
 	isSet, before := cmd.Flags().Changed, o.request.BeforeVersion
 	switch {
 	case isSet(planFlag) && (isSet(beforeVersionFlag) || isSet(stateHashFlag)):
@@ -85,41 +67,8 @@ func validateRetireFlags(cmd *cobra.Command, o *changeOptions, backups string) e
 		return missingFlagsError("--plan or --before-version")
 	case o.planPath == "" && (before < 2 || before > math.MaxInt32):
 		return cli.UsageError("--before-version must be between 2 and 2147483647")
-	case *o.format != outputPlan && backups != "":
-		return cli.UsageError("--backups requires --output plan")
-	case *o.format == outputPlan && o.apply:
-		return cli.UsageError("--output plan cannot be combined with --apply")
-	case *o.format == outputPlan:
-		if err := retirement.ValidateBackups(backups); err != nil {
-			return cli.UsageError("--backups " + err.Error())
-		}
 	}
 	return o.validate(cmd)
-}
-
-// writePlanFile prints this node's plan file. The report goes to standard error, because standard
-// output is usually redirected.
-func (a *app) writePlanFile(ctx context.Context, o *changeOptions, backups string) error {
-	if _, err := a.loadConfig(*o.configPath); err != nil {
-		return err
-	}
-	r := retire.Plan(ctx, a.newDoctorOptions(*o.configPath), o.request)
-	r.Next = nil // The file's comments contain the next step.
-	if err := output.WriteText(a.stderr, r, text.Style{}); err != nil {
-		return err
-	}
-	if r.Change == nil {
-		return errCheckFailed
-	}
-	hostname, err := os.Hostname()
-	if err != nil {
-		return cli.Exit(cli.ExitRuntime, fmt.Errorf("reading the host name: %w", err))
-	}
-	file, err := retire.RenderFile(r, hostname, backups, time.Now())
-	if err == nil {
-		_, err = a.stdout.Write(file)
-	}
-	return err
 }
 
 func (a *app) newRestoreCommand() *cobra.Command {
@@ -141,7 +90,7 @@ Without --apply, it only prints the plan and the command that applies it.
     --expected-state-hash sha256:HASH`,
 		Args: cobra.NoArgs,
 	}
-	o := addChangeFlags(cmd, cli.AddOutputFlag(cmd))
+	o := addChangeFlags(cmd)
 	cmd.Flags().Var((*versionsFlag)(&o.request.Versions), "versions", "removed Transit key versions to restore (required)")
 	cmd.PreRunE = func(cmd *cobra.Command, _ []string) error {
 		if len(o.request.Versions) == 0 {

@@ -38,9 +38,6 @@ func TestPlanFileFlags(t *testing.T) {
 		"--plan plan.yaml",
 		"--apply --plan=",
 		"--apply --plan plan.yaml --before-version 2",
-		"--apply --plan plan.yaml --output plan",
-		"--before-version 2 --output plan",
-		"--before-version 2 --backups CHG-1",
 	} {
 		got := execute(t, nil, strings.Fields("retire-versions "+flags)...)
 		goldentest.CheckEntry(t, flags, checkFailure(t, flags, got, cli.ExitUsage))

@@ -2,13 +2,16 @@ package node_test
 
 import (
 	"encoding/json"
+	"os"
 	"regexp"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/baokms/baokms/docs"
+	"github.com/baokms/baokms/internal/provider/cli/output"
 	"github.com/baokms/baokms/internal/testutil/doctest"
+	"github.com/baokms/baokms/test/framework/kmstest"
 	"github.com/baokms/baokms/test/framework/node"
 	"github.com/baokms/baokms/test/framework/node/nodetest"
 )
@@ -68,18 +71,25 @@ func TestInstallAsRoot(t *testing.T) {
 func retireVersions(t *testing.T, n *node.Node) {
 	t.Helper()
 	guide := n.ReadDoc(t, "retire.md")
-	for _, markers := range [][]string{
-		{"raise-min-encryption", "rewrite"}, {"plan-retirement"}, {"apply-retirement"}, {"verify-retirement", "raise-min-decryption"},
-	} {
+	follow := func(markers ...string) {
 		nodetest.RunScript(t, n, strings.Join(markers, ", "), nodetest.AdminEnv+doctest.Code(t, guide, markers...))
 	}
+	follow("raise-min-encryption", "rewrite")
+	follow("plan-retirement")
+	// This cluster has no manager that could generate the file.
+	file := kmstest.RenderNodePlanFile(t, getPlan(t, n, "retire-versions --before-version 3").Report)
+	if err := os.WriteFile(n.Path(node.InstallDir+"/plan.yaml"), []byte(file), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	follow("apply-retirement")
+	follow("verify-retirement", "raise-min-decryption")
 	if p := getPlan(t, n, "retire-versions --before-version 3"); p.StateHash != p.NextStateHash {
-		t.Errorf("plan after retirement = %+v, want equal hashes", p)
+		t.Errorf("plan after retirement = %+v, want equal hashes", p.Change)
 	}
 }
 
-// plan holds the state hashes that retire-versions and restore-versions report.
-type plan struct{ StateHash, NextStateHash string }
+// plan is the report of retire-versions or restore-versions without --apply.
+type plan struct{ output.Report }
 
 func getPlan(t *testing.T, n *node.Node, command string) (p plan) {
 	t.Helper()

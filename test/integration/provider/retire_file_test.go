@@ -2,7 +2,6 @@ package provider
 
 import (
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -22,19 +21,7 @@ import (
 // generatePlanFile returns the file that retires version 1 on p.
 func generatePlanFile(t *testing.T, p *framework.Provider) string {
 	t.Helper()
-	file, err := exec.CommandContext(t.Context(), p.Binary(), "retire-versions", "--config", p.Files.Config,
-		"--before-version", "2", "--backups", "CHG-1043", "--output", "plan").Output()
-	must(t, err)
-	return string(file)
-}
-
-// renderPlanFile returns a file with a valid digest for r.
-func renderPlanFile(t *testing.T, provider string, r *retirement.Retirement) string {
-	t.Helper()
-	r.Digest = r.ComputeDigest(provider)
-	file, err := planfile.Render(planfile.Metadata{Name: "main"}, map[string]any{"providerName": provider, "retirement": r})
-	must(t, err)
-	return string(file)
+	return kmstest.RenderNodePlanFile(t, kmstest.MustRunCommand(t, p, 0, "retire-versions", "--before-version", "2").Report)
 }
 
 // writePlanFile saves content and returns the arguments that apply it.
@@ -79,7 +66,7 @@ func TestPlanFileIsValidatedBeforeStoppingAsRoot(t *testing.T) {
 		r, err := planfile.Parse([]byte(file), provider, c.Fingerprint())
 		must(t, err)
 		edit(&r.Nodes[0])
-		return renderPlanFile(t, provider, r)
+		return kmstest.RenderPlanFile(t, provider, r)
 	}
 	assertOutcome := func(content string, wantCode int, wantText string, flags ...string) {
 		t.Helper()
@@ -122,7 +109,7 @@ func TestPlanFileInMemoryMode(t *testing.T) {
 	if !ok || !node.InMemory || len(node.RemovedVersions) != 1 {
 		t.Fatalf("NewNode() = %+v, %t; want a node in memory mode that removes version 1", node, ok)
 	}
-	args := writePlanFile(t, renderPlanFile(t, r.Provider.Name,
+	args := writePlanFile(t, kmstest.RenderPlanFile(t, r.Provider.Name,
 		&retirement.Retirement{BeforeVersion: 2, PlannedAt: r.GeneratedAt, Backups: "none", Nodes: []retirement.Node{node}}))
 	if check := kmstest.MustRunCommand(t, unchanged, 4, args...).Check("plan.reviewed"); check.Reason != "state_in_memory" {
 		t.Errorf("without state.retiredBefore: got %+v, want state_in_memory", check)

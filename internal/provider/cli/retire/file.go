@@ -1,40 +1,18 @@
 package retire
 
 import (
-	"cmp"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/api/retirement"
-	"github.com/baokms/baokms/internal/planfile"
 	"github.com/baokms/baokms/internal/provider/cli/doctor"
-	"github.com/baokms/baokms/internal/provider/cli/output"
 	"github.com/baokms/baokms/internal/provider/registry"
 )
 
 // RegenerateAdvice is the remedy for a plan file that this node rejects.
 const RegenerateAdvice = "use this cluster's current plan file, or generate a new one and have it reviewed"
-
-var invalidNameCharacters = regexp.MustCompile(`[^a-z0-9.-]`)
-
-// RenderFile returns a plan file for this node alone, without scans. r must be a retirement report
-// from Plan that contains a change.
-func RenderFile(r *output.Report, hostname, backups string, now time.Time) ([]byte, error) {
-	name := cmp.Or(strings.Trim(invalidNameCharacters.ReplaceAllString(strings.ToLower(hostname), "-"), ".-"), "localhost")
-	planned := &retirement.Retirement{
-		BeforeVersion: int32(r.BeforeVersion), PlannedAt: report.NewTime(now), Backups: backups,
-		Nodes: []retirement.Node{{
-			Name: name, Fingerprint: r.Provider.Fingerprint, ActiveKeyIDHash: r.ActiveKeyIDHash,
-			RemovedVersions: convertVersions(r.RemovedVersions), StateHash: r.StateHash, NextStateHash: r.NextStateHash,
-		}},
-	}
-	planned.Digest = planned.ComputeDigest(r.Provider.Name)
-	return planfile.Render(planfile.Metadata{Name: name}, map[string]any{"providerName": r.Provider.Name, "retirement": planned})
-}
 
 func convertVersions(versions []int) (converted []int32) {
 	for _, version := range versions {
