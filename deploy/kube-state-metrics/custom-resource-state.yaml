@@ -4,7 +4,7 @@
 #
 # Requires the permissions in cluster-role.yaml. Labels contain only hashes of key IDs, and
 # timestamps are Unix seconds. A series is absent while its field is unset: an unreconciled plan has
-# no phase, and a plan that has not converged has no active key.
+# no phase, and a plan that has not converged has no active version.
 #
 # To count a plan's nodes, use count by (plan) (baokms_plan_node_ready). The manager exports the
 # number of converged nodes as baokms_manager_plan_nodes_converged.
@@ -75,19 +75,6 @@ spec:
           each:
             type: Gauge
             gauge: {path: [status, activeTransitVersion]}
-        - name: active_key_info
-          help: The hash of the key ID that all nodes agree on.
-          each:
-            type: Info
-            info:
-              path: [status]
-              labelsFromPath:
-                key_id_hash: [activeKeyIDHash]
-        - name: converged_since_timestamp_seconds
-          help: Unix time since which all nodes have continuously used the same key.
-          each:
-            type: Gauge
-            gauge: {path: [status, convergedSince]}
         - name: rewrite_safe_after_timestamp_seconds
           help: Unix time after which data can be rewritten if the nodes remain converged.
           each:
@@ -117,37 +104,6 @@ spec:
               labelsFromPath:
                 node: [name]
               valueFrom: [ready]
-        - name: node_transit_version
-          help: The Transit version that the node encrypts with.
-          each:
-            type: Gauge
-            gauge:
-              path: [status, nodes]
-              labelsFromPath:
-                node: [name]
-              valueFrom: [transitVersion]
-        - name: node_rotation_state
-          help: The rotation state of the node (1 for the current state).
-          each:
-            type: StateSet
-            stateSet:
-              labelName: state
-              path: [status, nodes]
-              labelsFromPath:
-                node: [name]
-              valueFrom: [rotationState]
-              list: [active, pending, unknown]
-        - name: node_retirement_state
-          help: The retirement state of the node (1 for the current state).
-          each:
-            type: StateSet
-            stateSet:
-              labelName: state
-              path: [status, nodes]
-              labelsFromPath:
-                node: [name]
-              valueFrom: [retirement, state]
-              list: [Planned, Applied, Changed]
 
     - groupVersionKind: {group: kms.baokms.io, version: v1alpha1, kind: KMSNodeReport}
       metricNamePrefix: baokms_node_report
@@ -189,11 +145,6 @@ spec:
               path: [status, report, readiness, reasons]
               labelsFromPath:
                 reason: []
-        - name: persistence_degraded
-          help: Whether a failed save of the key registry was waiting to be retried.
-          each:
-            type: Gauge
-            gauge: {path: [status, report, readiness, persistenceDegraded]}
         - name: active_transit_version
           help: The Transit version that the node encrypts with.
           each:
@@ -215,11 +166,6 @@ spec:
               labelName: state
               path: [status, report, rotation, state]
               list: [active, pending, unknown]
-        - name: registry_generation
-          help: The generation of the node's key registry.
-          each:
-            type: Gauge
-            gauge: {path: [status, report, registry, generation]}
         - name: preflight_result
           help: The worst result of the node's preflight checks (1 for the current result).
           each:

@@ -20,7 +20,7 @@ func TestWatchEventsEnqueueAffectedPlans(t *testing.T) {
 		newPlan("misnamed", "c"), newPlan("other-cluster", "d")
 	second.Spec.Nodes = v1alpha1.NodeSet{} // the default selector
 	misnamed.Status.Nodes = []v1alpha1.NodeStatus{{Name: "cp-1"}}
-	otherCluster.Status.Nodes = []v1alpha1.NodeStatus{{Name: "cp-1", LastSeen: &metav1.Time{Time: noon}}}
+	otherCluster.Status.Nodes = []v1alpha1.NodeStatus{{Name: "cp-1", LastSeen: new(metav1.Now())}}
 	r := &Reconciler{Client: fakeClient(t, nil, first, second, misnamed, otherCluster, newPlan("other", "b"))}
 	report := &v1alpha1.KMSNodeReport{Spec: v1alpha1.KMSNodeReportSpec{ProviderName: "a", NodeName: "cp-1"}}
 	for _, c := range []struct {

@@ -22,8 +22,6 @@ var (
 		"Number of nodes in the plan.", []string{"plan"}, nil)
 	convergedDesc = prometheus.NewDesc("baokms_manager_plan_nodes_converged",
 		"Number of nodes in the plan that are ready, use the newest key and have no pending version.", []string{"plan"}, nil)
-	ageDesc = prometheus.NewDesc("baokms_manager_report_age_seconds",
-		"Seconds since the provider last responded to the node reporter. Never negative.", []string{"report", "node"}, nil)
 )
 
 // phases lists the values of the phase label.
@@ -36,15 +34,14 @@ const phaseNone = "none"
 // scrapeTimeout limits the time that a scrape spends reading the cache.
 const scrapeTimeout = 5 * time.Second
 
-// collector computes metrics from cached plans and reports.
+// collector computes metrics from cached plans.
 type collector struct {
 	client client.Reader
-	now    func() time.Time
 }
 
 // Describe implements prometheus.Collector.
 func (c collector) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{plansDesc, nodesDesc, convergedDesc, ageDesc} {
+	for _, d := range []*prometheus.Desc{plansDesc, nodesDesc, convergedDesc} {
 		ch <- d
 	}
 }
@@ -53,29 +50,16 @@ func (c collector) Describe(ch chan<- *prometheus.Desc) {
 func (c collector) Collect(ch chan<- prometheus.Metric) {
 	ctx, cancel := context.WithTimeout(context.Background(), scrapeTimeout)
 	defer cancel()
-	plans, reports := &v1alpha1.KMSRotationPlanList{}, &v1alpha1.KMSNodeReportList{}
+	plans := &v1alpha1.KMSRotationPlanList{}
 	if err := c.client.List(ctx, plans, client.UnsafeDisableDeepCopy); err != nil {
 		ch <- prometheus.NewInvalidMetric(plansDesc, fmt.Errorf("reading plans from the cache: %w", err))
 		return
 	}
-	if err := c.client.List(ctx, reports, client.UnsafeDisableDeepCopy); err != nil {
-		ch <- prometheus.NewInvalidMetric(ageDesc, fmt.Errorf("reading reports from the cache: %w", err))
-		return
-	}
-	c.collectPlans(ch, plans.Items)
-	for _, r := range reports.Items {
-		if at := r.Status.ObservedAt; at != nil {
-			ch <- newGauge(ageDesc, max(0, c.now().Sub(at.Time).Seconds()), r.Name, r.Spec.NodeName)
-		}
-	}
-}
-
-func (c collector) collectPlans(ch chan<- prometheus.Metric, plans []v1alpha1.KMSRotationPlan) {
 	byPhase := map[v1alpha1.Phase]int{phaseNone: 0}
 	for _, p := range phases {
 		byPhase[p] = 0
 	}
-	for _, p := range plans {
+	for _, p := range plans.Items {
 		if _, known := byPhase[p.Status.Phase]; !known {
 			byPhase[phaseNone]++
 			continue

@@ -6,7 +6,6 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
@@ -19,8 +18,6 @@ import (
 	"github.com/baokms/baokms/api/v1alpha1"
 	"github.com/baokms/baokms/internal/testutil/goldentest"
 )
-
-var noon = time.Date(2026, 11, 30, 12, 0, 0, 0, time.UTC)
 
 func fakeClient(t *testing.T, listErr error, objects ...client.Object) client.Client {
 	t.Helper()
@@ -48,25 +45,17 @@ func planWithStatus(name string, phase v1alpha1.Phase, nodes int, summary string
 }
 
 func TestCollectorExportsCachedObjects(t *testing.T) {
-	newReport := func(name string, at *metav1.Time) *v1alpha1.KMSNodeReport {
-		return &v1alpha1.KMSNodeReport{ObjectMeta: metav1.ObjectMeta{Name: "a." + name},
-			Spec: v1alpha1.KMSNodeReportSpec{NodeName: name}, Status: v1alpha1.KMSNodeReportStatus{ObservedAt: at}}
-	}
 	c := fakeClient(t, nil,
 		planWithStatus("a", v1alpha1.Settling, 3, "2/3"), planWithStatus("b", v1alpha1.Degraded, 0, ""),
-		planWithStatus("c", "", 0, ""), planWithStatus("d", "Other", 9, "9/9"),
-		newReport("cp-1", &metav1.Time{Time: noon.Add(-90 * time.Second)}),
-		newReport("cp-2", &metav1.Time{Time: noon.Add(time.Minute)}), newReport("cp-3", nil))
+		planWithStatus("c", "", 0, ""), planWithStatus("d", "Other", 9, "9/9"))
 	registry := prometheus.NewPedanticRegistry()
-	registry.MustRegister(collector{client: c, now: func() time.Time { return noon }})
+	registry.MustRegister(collector{client: c})
 	page := httptest.NewRecorder()
 	promhttp.HandlerFor(registry, promhttp.HandlerOpts{}).ServeHTTP(page, httptest.NewRequest("GET", "/metrics", nil))
 	goldentest.Check(t, "testdata/metrics.golden", page.Body.String())
-	// Deleting an object removes its series.
-	for _, o := range []client.Object{planWithStatus("a", "", 0, ""), newReport("cp-1", nil)} {
-		if err := c.Delete(t.Context(), o); err != nil {
-			t.Fatal(err)
-		}
+	// Deleting a plan removes its series.
+	if err := c.Delete(t.Context(), planWithStatus("a", "", 0, "")); err != nil {
+		t.Fatal(err)
 	}
 	families, err := registry.Gather()
 	if err != nil {
@@ -75,7 +64,7 @@ func TestCollectorExportsCachedObjects(t *testing.T) {
 	for _, family := range families {
 		for _, m := range family.Metric {
 			for _, l := range m.Label {
-				if v := l.GetValue(); v == "a" || v == "cp-1" {
+				if v := l.GetValue(); v == "a" {
 					t.Errorf("%s still has %s=%q", family.GetName(), l.GetName(), v)
 				}
 			}
@@ -85,7 +74,7 @@ func TestCollectorExportsCachedObjects(t *testing.T) {
 
 func TestCollectorReportsCacheErrors(t *testing.T) {
 	registry := prometheus.NewPedanticRegistry()
-	registry.MustRegister(collector{client: fakeClient(t, errors.New("injected failure")), now: time.Now})
+	registry.MustRegister(collector{client: fakeClient(t, errors.New("injected failure"))})
 	if _, err := registry.Gather(); err == nil || !strings.Contains(err.Error(), "injected failure") {
 		t.Errorf("Gather() error = %v, want the injected failure", err)
 	}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"time"
 
 	storagemigrationv1 "k8s.io/api/storagemigration/v1"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -46,7 +45,7 @@ func Run(ctx context.Context, restConfig *rest.Config, o Options) error {
 	if err := reconciler.SetupWithManager(m); err != nil {
 		return err
 	}
-	if err := process.RegisterCollector(m, o.Options, collector{client: m.GetClient(), now: time.Now}); err != nil {
+	if err := process.RegisterCollector(m, o.Options, collector{client: m.GetClient()}); err != nil {
 		return err
 	}
 	if err := errors.Join(m.AddReadyzCheck("cache", cacheCheck(m)),
