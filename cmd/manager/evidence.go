@@ -3,7 +3,6 @@ package main
 import (
 	"github.com/spf13/cobra"
 
-	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/cli"
 	"github.com/baokms/baokms/internal/evidence"
 )
@@ -87,24 +86,16 @@ IDs, the provider's configuration. Both checks use exit codes 4 and 6.`,
 			return runtimeError(err)
 		}
 		line.Clear()
-		var results []report.Result
 		if config != nil {
 			result.Verify(config, verdict.ignored)
-			results = append(results, result.Verdict.Result)
-		}
-		if result.KeyCheck != nil {
-			results = append(results, result.KeyCheck.Result)
 		}
 		if err := a.writeEvidence(result, *output); err != nil {
 			return err
 		}
-		return exitWithResults(results...)
+		return cli.ExitWithResult(result.WorstResult(), nil)
 	}
 	return cmd
 }
-
-// exitInconclusive is the exit code if no check failed, but the result of one is unknown.
-const exitInconclusive = 6
 
 func (a *app) writeEvidence(result evidence.Evidence, output string) error {
 	if output == cli.JSON {

@@ -8,7 +8,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/cli"
 	"github.com/baokms/baokms/internal/evidence"
 )
@@ -51,16 +50,4 @@ func (f *verdictFlags) loadConfig(cmd *cobra.Command) (*evidence.EncryptionConfi
 		return nil, cli.Exit(cli.ExitUsage, fmt.Errorf("--encryption-config: %w", err))
 	}
 	return config, nil
-}
-
-// exitWithResults returns the error that sets the exit code for the requested checks.
-func exitWithResults(results ...report.Result) error {
-	switch {
-	case slices.Contains(results, report.Fail):
-		return cli.SilentExit(cli.ExitCheckFailed)
-	case slices.Contains(results, report.Unknown):
-		return cli.SilentExit(exitInconclusive)
-	default:
-		return nil
-	}
 }

@@ -3,6 +3,7 @@ package main
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"strings"
@@ -12,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 	"k8s.io/klog/v2"
 
+	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/bundle"
 	"github.com/baokms/baokms/internal/cli"
 	"github.com/baokms/baokms/internal/install"
@@ -38,7 +40,8 @@ Before 'kubeadm init' or 'kubeadm join', install prepares the node to encrypt
 from its first start. On an installed node, it applies the changes in a new
 bundle and verifies etcd. You can interrupt it and run it again at any time.
 
-The exit code is 4 if a safety check failed or another node must go first.`,
+The exit code is 4 if a safety check failed or another node must go first, and 6
+if the verdict of the final etcd scan is unknown.`,
 		Example: `  bao-kms-manager install cp-1.tar --dry-run
   bao-kms-manager install cp-1.tar
 
@@ -65,7 +68,7 @@ The exit code is 4 if a safety check failed or another node must go first.`,
 		}
 		if len(args) > 0 {
 			if options.Bundle, err = readBundle(args[0]); err != nil {
-				return cli.Exit(cli.ExitCheckFailed, err)
+				return cli.ExitWithResult(report.Fail, err)
 			}
 		}
 		ctx := klog.NewContext(cmd.Context(), logr.Discard())
@@ -102,8 +105,10 @@ func (a *app) runInstall(ctx context.Context, options install.Options, output st
 	result, err := install.Run(ctx, options)
 	line.Clear()
 	switch {
+	case errors.Is(err, install.ErrVerdictUnknown):
+		return cli.ExitWithResult(report.Unknown, err)
 	case install.IsRefusal(err):
-		return cli.Exit(cli.ExitCheckFailed, err)
+		return cli.ExitWithResult(report.Fail, err)
 	case err != nil:
 		return runtimeError(err)
 	case output == cli.JSON:
@@ -112,7 +117,7 @@ func (a *app) runInstall(ctx context.Context, options install.Options, output st
 		_, err = fmt.Fprintln(a.stdout, formatInstallResult(result, options))
 	}
 	if err == nil && len(result.WaitingFor) > 0 {
-		return cli.SilentExit(cli.ExitCheckFailed)
+		return cli.ExitWithResult(report.Fail, nil)
 	}
 	return err
 }

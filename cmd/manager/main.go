@@ -11,6 +11,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"io"
 	"os"
 	"os/signal"
@@ -20,6 +21,7 @@ import (
 
 	"k8s.io/client-go/rest"
 
+	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/cli"
 	"github.com/baokms/baokms/internal/controller/kmsrotationplan"
 	"github.com/baokms/baokms/internal/planclient"
@@ -30,8 +32,11 @@ func runtimeError(err error) error { return cli.Exit(cli.ExitRuntime, err) }
 
 // planError attaches the exit code to an error from package planclient. It returns nil for nil.
 func planError(err error) error {
-	if planclient.IsRefusal(err) {
-		return cli.Exit(cli.ExitCheckFailed, err)
+	switch {
+	case errors.Is(err, planclient.ErrUnknown):
+		return cli.ExitWithResult(report.Unknown, err)
+	case planclient.IsRefusal(err):
+		return cli.ExitWithResult(report.Fail, err)
 	}
 	return runtimeError(err)
 }

@@ -53,7 +53,8 @@ The exit code is 5 if the controller cannot start or loses its Lease.`,
 		run := func() error { return openbaocluster.Run(cmd.Context(), config, options) }
 		return runAndLog(o.Logger, "manager", run, "namespaces", options.Namespaces)
 	}
-	cmd.AddCommand(a.reloadCommand(), a.snapshotCommand(), a.checkBackupsCommand(), a.restoreCommand(), a.prepareDrillCommand(), a.drillCommand())
+	cli.AddGroup(cmd, "Job and Sidecar", a.reloadCommand(), a.snapshotCommand(), a.checkBackupsCommand(),
+		a.restoreCommand(), a.prepareDrillCommand(), a.drillCommand())
 	return cmd
 }
 

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/baokms/baokms/internal/cli"
+	"github.com/baokms/baokms/internal/testutil/goldentest"
 )
 
 func TestPluginHasOnlyClientCommands(t *testing.T) {
@@ -23,6 +24,13 @@ func TestPluginHasOnlyClientCommands(t *testing.T) {
 			t.Errorf("%s: exit code %d, want %d and only the plugin's name in:\n%s", args, code, want, text)
 		}
 	}
+}
+
+func TestPluginHelpGroupsCommandsByTask(t *testing.T) {
+	var help bytes.Buffer
+	a := &app{stdout: &help, stderr: &help, getenv: func(string) string { return "" }, isPlugin: true}
+	a.run(t.Context(), []string{"--help"})
+	goldentest.Check(t, "testdata/plugin-help.golden", help.String())
 }
 
 func TestKubectlFlagsOverrideKubeconfig(t *testing.T) {

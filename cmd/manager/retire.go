@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/api/retirement"
 	"github.com/baokms/baokms/api/v1alpha1"
 	"github.com/baokms/baokms/internal/cli"
@@ -109,7 +110,7 @@ func (r *retireRun) execute(ctx context.Context, client *planclient.Client, name
 	case err == nil:
 		return r.writeRetirement(plan)
 	case errors.Is(ctx.Err(), context.DeadlineExceeded):
-		return cli.Exit(cli.ExitCheckFailed, fmt.Errorf("no manifest was generated within --timeout %s. %s", r.timeout, r.lastProgress))
+		return cli.ExitWithResult(report.Fail, fmt.Errorf("no manifest was generated within --timeout %s. %s", r.timeout, r.lastProgress))
 	}
 	return planError(err)
 }

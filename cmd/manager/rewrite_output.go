@@ -7,6 +7,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
+	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/cli"
 	"github.com/baokms/baokms/internal/rewrite"
 	"github.com/baokms/baokms/internal/text"
@@ -92,15 +93,15 @@ func formatProgress(p rewrite.Progress, elapsed time.Duration) string {
 func explainRewriteError(err error) error {
 	switch {
 	case errors.Is(err, rewrite.ErrInsufficientSpace):
-		return cli.Exit(cli.ExitCheckFailed, fmt.Errorf("%w\n%s", err, insufficientSpaceRemedy))
+		return cli.ExitWithResult(report.Fail, fmt.Errorf("%w\n%s", err, insufficientSpaceRemedy))
 	case errors.Is(err, rewrite.ErrObjectChange):
-		return cli.Exit(cli.ExitCheckFailed, fmt.Errorf("%w\n%s", err, objectChangeRemedy))
+		return cli.ExitWithResult(report.Fail, fmt.Errorf("%w\n%s", err, objectChangeRemedy))
 	case errors.Is(err, rewrite.ErrPlaintextWrites):
-		return cli.Exit(cli.ExitCheckFailed, fmt.Errorf("%w\n%s", err, plaintextRemedy))
+		return cli.ExitWithResult(report.Fail, fmt.Errorf("%w\n%s", err, plaintextRemedy))
 	case errors.Is(err, rewrite.ErrNoSpaceAlarm):
 		return runtimeError(fmt.Errorf("%w\n%s", err, noSpaceRemedy))
 	case errors.Is(err, rewrite.ErrSizeUnknown):
-		return runtimeError(fmt.Errorf("%w; check your access to /metrics and etcd's health, "+
+		return cli.ExitWithResult(report.Unknown, fmt.Errorf("%w; check your access to /metrics and etcd's health, "+
 			"or verify its free space and use --skip-space-check", err))
 	}
 	return planError(err)

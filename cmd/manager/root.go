@@ -17,28 +17,22 @@ func (a *app) rootCommand() *cobra.Command {
 		Long: `bao-kms-manager reports whether every bao-kms-provider in a control plane uses
 the same key, when data can safely be rewritten, and which old key versions a
 retirement would remove or has removed on each node. No API server depends on
-it, and only the install command changes a node.
-
-Exit codes: 0 success, 1 unclassified, 2 usage, 4 a check failed, 5 runtime
-failure.`,
+it, and only the install command changes a node.`,
 		Example: `  # Show the state of the key and the next step
   bao-kms-manager status
 
   # Re-encrypt all Secrets with the active key
   bao-kms-manager rewrite secrets`,
 	}
-	root.AddCommand(
-		a.installCommand(),
-		a.statusCommand(),
-		a.evidenceCommand(),
-		a.rewriteCommand(),
-		a.retireCommand(),
-		cli.NewVersionCommand(program, view.APIVersion),
-	)
+	cli.AddGroup(root, "Setup", a.installCommand())
+	cli.AddGroup(root, "Inspection", a.statusCommand(), a.evidenceCommand())
+	cli.AddGroup(root, "Key Rotation", a.rewriteCommand(), a.retireCommand())
+	root.AddCommand(cli.NewVersionCommand(program, view.APIVersion))
 	if a.isPlugin {
 		configurePlugin(root)
 	} else {
-		root.AddCommand(a.runCommand(), a.reporterCommand(), a.openbaoCommand(), cli.NewGenerateManCommand(manSections))
+		cli.AddGroup(root, "Server", a.runCommand(), a.reporterCommand(), a.openbaoCommand())
+		root.AddCommand(cli.NewGenerateManCommand(manSections))
 	}
 	cli.Configure(root, a.stdout, a.stderr)
 	return root

@@ -45,16 +45,17 @@ func (a *app) statusCommand() *cobra.Command {
 and prints the next step. Without NAME, it shows the only plan, or a table if
 there are several. It is read-only and needs permission to get or list plans.
 
---require exits with code 4 unless a condition is True in every plan shown.
-Unlike kubectl wait, it rejects a status that has expired. Add --timeout to wait
-for the condition.
+--require succeeds only if a condition is True in every plan shown. Unlike
+kubectl wait, it rejects a status that has expired. The exit code is 4 if the
+condition is not met, and 6 if it is Unknown or the status is stale. Add
+--timeout to wait for the condition.
 
 --require-minimum requires MinimumSafe for a specific min_decryption_version.
 Use it in scripts, because the condition stays True after an earlier retirement.
 
 --wait-for-version waits until all nodes use that version or a later one, and
-the plan is Ready or meets --require. It exits with code 4 at the timeout, or
-earlier if the nodes have the version and the plan needs a manual step.`,
+the plan is Ready or meets --require. It fails in the same way at the timeout,
+or earlier if the nodes have the version and the plan needs a manual step.`,
 		Example: `  bao-kms-manager status
 
   # Wait for a rotation, including the rewrite

@@ -83,6 +83,8 @@ func TestStatusChecksAndWaits(t *testing.T) {
 	expired, outdated := ready, ready
 	expired.Status.ValidUntil = &metav1.Time{Time: time.Unix(1, 0)}
 	outdated.Generation++
+	undecided := ready
+	undecided.Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionReady, Status: metav1.ConditionUnknown}}
 	retired := newPlan("a", 3, v1alpha1.WaitingForNothing, v1alpha1.ConditionMinimumSafe)
 	retired.Status.SafeMinDecryptionVersion = 2
 	for _, c := range []struct {
@@ -98,8 +100,10 @@ func TestStatusChecksAndWaits(t *testing.T) {
 		{"met", check, states{{ready}}, cli.ExitOK, 0, view.Kind},
 		{"unmet", check, states{{settling}, {ready}}, cli.ExitCheckFailed, 0, view.Kind},
 		{"unmet in one plan", check, states{{later, settling}}, cli.ExitCheckFailed, 0, view.ListKind},
-		{"expired", check, states{{expired}}, cli.ExitCheckFailed, 0, view.Kind},
-		{"outdated", check, states{{outdated}}, cli.ExitCheckFailed, 0, view.Kind},
+		{"expired", check, states{{expired}}, cli.ExitCheckUnknown, 0, view.Kind},
+		{"outdated", check, states{{outdated}}, cli.ExitCheckUnknown, 0, view.Kind},
+		{"unknown condition", check, states{{undecided}}, cli.ExitCheckUnknown, 0, view.Kind},
+		{"unmet after an expired plan", check, states{{expired, settling}}, cli.ExitCheckFailed, 0, view.ListKind},
 		{"safe minimum", statusRun{condition: v1alpha1.ConditionMinimumSafe, minimum: 2}, states{{retired}}, cli.ExitOK, 0, view.Kind},
 		{"only an earlier minimum is safe", statusRun{condition: v1alpha1.ConditionMinimumSafe, minimum: 3}, states{{retired}},
 			cli.ExitCheckFailed, 0, view.Kind},

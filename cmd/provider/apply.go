@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/cli"
 	"github.com/baokms/baokms/internal/planfile"
 	"github.com/baokms/baokms/internal/provider/cli/doctor"
@@ -108,7 +109,7 @@ func (o *changeOptions) loadPlan(stdin io.Reader, c *config.Config) (err error) 
 	}
 	o.reviewed.File, err = planfile.Parse(o.planContent, c.Transit.KeyIDScope.ProviderName, c.Fingerprint())
 	if err != nil {
-		return cli.Exit(cli.ExitCheckFailed, fmt.Errorf("--plan: %w; nothing was changed; %s", err, retire.RegenerateAdvice))
+		return cli.ExitWithResult(report.Fail, fmt.Errorf("--plan: %w; nothing was changed; %s", err, retire.RegenerateAdvice))
 	}
 	o.request.BeforeVersion = int(o.reviewed.File.BeforeVersion)
 	return nil

@@ -31,7 +31,7 @@ doctor also checks that an API server calls the provider. To check that the API
 server encrypts its writes, pass its metrics with --api-server-metrics. doctor
 does not inspect stored data; use 'bao-kms-manager evidence' for that.
 
-The exit code is 4 if any check failed, and 0 otherwise.`,
+The exit code is 4 if a check failed, or else 6 if a check got no answer.`,
 		Example: `  runuser -u openbao-kms -- bao-kms-provider doctor
   runuser -u openbao-kms -- bao-kms-provider doctor \
     --encryption-config /etc/kubernetes/openbao-kms/encryption-config.yaml

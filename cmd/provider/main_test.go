@@ -301,6 +301,20 @@ func TestDoctorWithoutConfiguration(t *testing.T) {
 	}
 }
 
+func TestReportSetsExitCode(t *testing.T) {
+	for result, want := range map[report.Result]int{report.Skip: 0, report.Warn: 0, report.Fail: 4, report.Unknown: 6} {
+		a := &app{stdout: io.Discard}
+		r := &output.Report{Checks: []report.Check{{Result: report.Pass}, {Result: result}}}
+		cmd := &cobra.Command{RunE: func(*cobra.Command, []string) error {
+			return a.handleResult(r.Finalize(output.KindDoctor), nil, cli.JSON)
+		}}
+		cmd.SetErr(io.Discard)
+		if code := cli.Run(t.Context(), cmd, nil, nil); code != want {
+			t.Errorf("%s: exit code %d, want %d", result, code, want)
+		}
+	}
+}
+
 // Every command has help that fits in 80 columns and includes valid examples.
 func TestHelp(t *testing.T) {
 	clitest.CheckHelp(t, func(stdout *bytes.Buffer) *cobra.Command {

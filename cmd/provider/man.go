@@ -2,7 +2,6 @@ package main
 
 import (
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -11,28 +10,7 @@ import (
 	"github.com/baokms/baokms/internal/provider/config"
 )
 
-// exitCodes lists the exit codes other than 0, 1 and 2 by command path. "" is the root command.
-var exitCodes = map[string][]int{
-	"":                 {cli.ExitConfiguration, cli.ExitCheckFailed, cli.ExitRuntime},
-	"serve":            {cli.ExitConfiguration, cli.ExitRuntime},
-	"benchmark":        {cli.ExitConfiguration, cli.ExitRuntime},
-	"config":           {cli.ExitConfiguration},
-	"policy openbao":   {cli.ExitConfiguration},
-	"init":             {cli.ExitRuntime},
-	"doctor":           {cli.ExitCheckFailed},
-	"probe":            {cli.ExitCheckFailed},
-	"verify-rotation":  {cli.ExitConfiguration, cli.ExitCheckFailed},
-	"retire-versions":  {cli.ExitConfiguration, cli.ExitCheckFailed, cli.ExitRuntime},
-	"restore-versions": {cli.ExitConfiguration, cli.ExitCheckFailed, cli.ExitRuntime},
-}
-
-var exitCodeDescriptions = map[int]string{
-	cli.ExitConfiguration: "invalid configuration",
-	cli.ExitCheckFailed:   "a check failed; see the report",
-	cli.ExitRuntime:       "runtime failure",
-}
-
-// manSections returns the exit codes, environment variables and files for the man page of cmd.
+// manSections returns the environment variables and files for the man page of cmd.
 func manSections(cmd *cobra.Command) cli.ManSections {
 	path := strings.TrimPrefix(strings.TrimPrefix(cmd.CommandPath(), program), " ")
 	isRoot := path == ""
@@ -42,9 +20,6 @@ func manSections(cmd *cobra.Command) cli.ManSections {
 	printsReport := isRoot || path != "serve" && !onlyReadsConfig && !hasStaticOutput
 
 	var s cli.ManSections
-	for _, code := range exitCodes[path] {
-		s.ExitStatus = append(s.ExitStatus, cli.ManEntry{Name: strconv.Itoa(code), Text: exitCodeDescriptions[code]})
-	}
 	if loadsConfig {
 		s.Environment = append(s.Environment,
 			cli.ManEntry{Name: config.EnvConfig, Text: "the configuration file, unless --config is set"},

@@ -8,7 +8,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/cli"
 	"github.com/baokms/baokms/internal/provider/cli/doctor"
 	"github.com/baokms/baokms/internal/provider/cli/output"
@@ -16,9 +15,6 @@ import (
 	"github.com/baokms/baokms/internal/text"
 	"github.com/baokms/baokms/internal/version"
 )
-
-// errCheckFailed sets the exit code of a command whose report already describes the failure.
-var errCheckFailed = cli.SilentExit(cli.ExitCheckFailed)
 
 // reportFunc inspects this node and returns a report.
 type reportFunc func(ctx context.Context, o doctor.Options) (*output.Report, error)
@@ -58,10 +54,8 @@ func (a *app) handleResult(r *output.Report, err error, format string) error {
 		return err
 	case err != nil:
 		return cli.Exit(cli.ExitRuntime, err)
-	case r.Result == report.Fail:
-		return errCheckFailed
 	}
-	return nil
+	return cli.ExitWithResult(r.Result, nil)
 }
 
 // wrapWriteError describes a failure to print r. If the command made changes, the error states

@@ -19,36 +19,17 @@ func (a *app) newRootCommand() *cobra.Command {
 		Short: "Kubernetes KMS v2 provider for OpenBao Transit",
 		Long: `bao-kms-provider encrypts kube-apiserver's data encryption key seeds with a key
 in the OpenBao Transit secrets engine. It serves the KMS v2 API on a Unix socket
-on a control-plane node, and provides commands to administer that node.
-
-Exit codes: 0 success, 1 unclassified, 2 usage, 3 configuration, 4 a check
-failed, 5 runtime failure.`,
+on a control-plane node, and provides commands to administer that node.`,
 		Example: `  # Check this node for problems
   bao-kms-provider doctor
 
   # Run the provider
   bao-kms-provider serve`,
 	}
-	for _, g := range []struct {
-		title    string
-		commands []*cobra.Command
-	}{
-		{"Setup and Diagnostic Commands:",
-			[]*cobra.Command{
-				a.newInitCommand(), a.newConfigCommand(), a.newPolicyCommand(), a.newDoctorCommand(), a.newProbeCommand(),
-				a.newBenchmarkCommand(),
-			}},
-		{"Server Commands:", []*cobra.Command{a.newServeCommand()}},
-		{"Key Rotation Commands:", []*cobra.Command{
-			a.newVerifyRotationCommand(), a.newRetireCommand(), a.newRestoreCommand(),
-		}},
-	} {
-		root.AddGroup(&cobra.Group{ID: g.title, Title: g.title})
-		for _, cmd := range g.commands {
-			cmd.GroupID = g.title
-			root.AddCommand(cmd)
-		}
-	}
+	cli.AddGroup(root, "Setup and Diagnostic", a.newInitCommand(), a.newConfigCommand(), a.newPolicyCommand(),
+		a.newDoctorCommand(), a.newProbeCommand(), a.newBenchmarkCommand())
+	cli.AddGroup(root, "Server", a.newServeCommand())
+	cli.AddGroup(root, "Key Rotation", a.newVerifyRotationCommand(), a.newRetireCommand(), a.newRestoreCommand())
 	root.AddCommand(cli.NewVersionCommand(program, output.APIVersion))
 	a.addOverrideFlags(root)
 	root.AddCommand(cli.NewGenerateManCommand(manSections))

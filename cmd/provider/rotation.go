@@ -22,7 +22,8 @@ The command also runs the local checks that must pass before you rewrite data
 or retire old key versions. It reports limited confidence, because one
 node cannot determine which versions other nodes, etcd or backups use.
 
-The exit code is 4 if any check failed.`,
+The exit code is 4 if a check failed, or else 6 if a check got no answer, for
+example because the provider is stopped.`,
 		Example: `  runuser -u openbao-kms -- \
     bao-kms-provider verify-rotation --output json > node-1.json`,
 		Args: cobra.NoArgs,

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/testutil/goldentest"
 	"github.com/baokms/baokms/internal/version"
 )
@@ -55,7 +56,7 @@ func TestRun(t *testing.T) {
 		{"explicit code", Exit(ExitRuntime, errors.New("no server")), nil, []string{"do"}, ExitRuntime},
 		{"wrapped code", fmt.Errorf("starting: %w", Exit(ExitRuntime, errors.New("no server"))), nil, []string{"do"}, ExitRuntime},
 		{"explicit code with nil error", Exit(ExitRuntime, nil), nil, []string{"do"}, ExitOK},
-		{"silent exit", SilentExit(ExitCheckFailed), nil, []string{"do"}, ExitCheckFailed},
+		{"silent exit", ExitWithResult(report.Fail, nil), nil, []string{"do"}, ExitCheckFailed},
 		{"multiline error", errors.New("one\ntwo"), nil, []string{"do"}, ExitUnclassified},
 		{"terminal escape sequence", errors.New("a\x1b[2Jb"), nil, []string{"do"}, ExitUnclassified},
 		{"custom error", fmt.Errorf("loading: %w", errCustom), formatCustomError, []string{"do"}, ExitConfiguration},

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -12,8 +13,6 @@ import (
 
 // ManSections holds the man page sections that cannot be derived from a cobra.Command.
 type ManSections struct {
-	// ExitStatus lists the exit codes other than 0, 1 and 2, which every page includes.
-	ExitStatus  []ManEntry
 	Environment []ManEntry
 	Files       []ManEntry
 }
@@ -85,11 +84,7 @@ func renderManPage(cmd *cobra.Command, sections ManSections) string {
 	if cmd.Example != "" {
 		fmt.Fprintf(&b, ".SH EXAMPLES\n.EX\n%s\n.EE\n", roff.Replace(cmd.Example))
 	}
-	writeManSection(&b, "EXIT STATUS", append([]ManEntry{
-		{"0", "success"},
-		{"1", "unclassified error, such as a failure to write the output"},
-		{"2", "invalid flag or argument"},
-	}, sections.ExitStatus...))
+	writeManSection(&b, "EXIT STATUS", exitEntries())
 	writeManSection(&b, "ENVIRONMENT", sections.Environment)
 	writeManSection(&b, "FILES", sections.Files)
 	fmt.Fprintf(&b, ".SH SEE ALSO\n%s\n", strings.Join(relatedPages(cmd), ",\n"))
@@ -128,6 +123,14 @@ func flagEntries(cmd *cobra.Command) []ManEntry {
 		}
 		entries = append(entries, ManEntry{name, usage})
 	})
+	return entries
+}
+
+func exitEntries() []ManEntry {
+	var entries []ManEntry
+	for code, description := range exitDescriptions {
+		entries = append(entries, ManEntry{strconv.Itoa(code), description})
+	}
 	return entries
 }
 

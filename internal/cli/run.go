@@ -3,7 +3,6 @@ package cli
 import (
 	"context"
 	"errors"
-	"fmt"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -11,48 +10,9 @@ import (
 	"github.com/baokms/baokms/internal/text"
 )
 
-// Exit codes, as defined in docs/design/config-and-cli.md. The manager uses a subset.
-const (
-	ExitOK = iota
-	ExitUnclassified
-	ExitUsage
-	ExitConfiguration
-	ExitCheckFailed
-	ExitRuntime
-)
-
-// exitError is an error with an explicit exit code.
-type exitError struct {
-	code int
-	err  error // nil if the command has already reported the failure
-}
-
-func (e *exitError) Error() string {
-	if e.err == nil {
-		return fmt.Sprintf("exit code %d", e.code)
-	}
-	return e.err.Error()
-}
-
-func (e *exitError) Unwrap() error { return e.err }
-
-// Exit attaches an exit code to err. It returns nil if err is nil.
-func Exit(code int, err error) error {
-	if err == nil {
-		return nil
-	}
-	return &exitError{code, err}
-}
-
-// SilentExit returns an error that sets the exit code and prints nothing. Use it when the command's
-// output already describes the failure.
-func SilentExit(code int) error { return &exitError{code, nil} }
-
-// UsageError returns an ExitUsage error for an invalid command line that cobra cannot detect.
-func UsageError(text string) error { return &exitError{ExitUsage, errors.New(text)} }
-
 // ErrorFormatter maps an application-specific error to an exit code and the lines to print. A code
-// set with Exit takes precedence. It returns 0 and nil for errors that it does not recognize.
+// set with Exit or ExitWithResult takes precedence. It returns 0 and nil for errors that it does
+// not recognize.
 type ErrorFormatter func(error) (code int, lines []string)
 
 // Run executes a command line and returns the exit code. Call Configure on root first. args

@@ -65,6 +65,19 @@ func (e *Evidence) Verify(config *EncryptionConfig, ignored []string) {
 	e.Verdict = v
 }
 
+// WorstResult returns the worse of the results of Verdict and KeyCheck, or report.Skip if neither
+// was requested.
+func (e Evidence) WorstResult() report.Result {
+	worst := report.Skip
+	if e.Verdict != nil {
+		worst = e.Verdict.Result
+	}
+	if e.KeyCheck != nil && e.KeyCheck.Result.Severity() > worst.Severity() {
+		worst = e.KeyCheck.Result
+	}
+	return worst
+}
+
 // resourceCounts is a number of values by resource.
 type resourceCounts map[string]int64
 

@@ -83,6 +83,19 @@ func TestVerdict(t *testing.T) {
 	}
 }
 
+func TestWorstResultCombinesVerdictAndKeyCheck(t *testing.T) {
+	for want, e := range map[report.Result]Evidence{
+		report.Skip:    {},
+		report.Pass:    {KeyCheck: &KeyCheck{Result: report.Pass}},
+		report.Unknown: {Verdict: &Verdict{Result: report.Pass}, KeyCheck: &KeyCheck{Result: report.Unknown}},
+		report.Fail:    {Verdict: &Verdict{Result: report.Fail}, KeyCheck: &KeyCheck{Result: report.Unknown}},
+	} {
+		if got := e.WorstResult(); got != want {
+			t.Errorf("verdict %+v and key check %+v: got %s, want %s", e.Verdict, e.KeyCheck, got, want)
+		}
+	}
+}
+
 func TestVerdictRequiresCoveredObject(t *testing.T) {
 	file := tempFile(t, appendHash(buildDB([]change{{"/registry/pods/a/b", []byte("k8s\x00x")}})))
 	if got := summarizeVerdict(must(Scan(t.Context(), file, Options{})), secretsRule); got != "unknown live" {

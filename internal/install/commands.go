@@ -41,7 +41,8 @@ func findProvider() (string, error) {
 }
 
 // runChecks runs a diagnostic command as the provider's user and returns its failed checks, except
-// those whose IDs are ignored.
+// those whose IDs are ignored. A check without an answer does not stop the installation, because
+// the installer then tests the provider and the API server itself.
 func (i *installer) runChecks(ctx context.Context, ignored []string, args ...string) error {
 	cmd := exec.CommandContext(ctx, "runuser", slices.Concat([]string{"-u", providerUser, "--", i.providerPath}, args, []string{"--output=json"})...)
 	// The provider's variables would override the configuration that the service uses.

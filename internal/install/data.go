@@ -146,15 +146,21 @@ func (i *installer) cleanAndVerifyMember(ctx context.Context, endpoint string) e
 
 func (i *installer) recordVerdict(endpoint string, scan evidence.Evidence) error {
 	verdict := scan.Verdict
-	hasNothingToVerify := verdict.Result == report.Unknown && len(verdict.CoveredResources) == 0
-	if verdict.Result != report.Pass && !hasNothingToVerify {
+	result := verdict.Result
+	switch {
+	case result == report.Fail:
 		return refuse("etcd at %s did not pass verification; see docs/verify-encryption.md\n%s", endpoint, scan.Text())
+	case result == report.Unknown && len(verdict.CoveredResources) == 0:
+		result = report.Skip // A new cluster has nothing to verify.
+	case result != report.Pass:
+		return refuse("etcd at %s did not pass verification: %w; see docs/verify-encryption.md\n%s",
+			endpoint, ErrVerdictUnknown, scan.Text())
 	}
 	for _, check := range verdict.Checks {
 		if check.ID == evidence.CheckLive {
 			i.Log(check.Message)
 		}
 	}
-	i.result.Verdict = verdict.Result
+	i.result.Verdict = result
 	return nil
 }

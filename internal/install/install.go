@@ -58,15 +58,20 @@ type Result struct {
 	FirstBoot bool `json:"firstBoot,omitempty"`
 	// WaitingFor lists the nodes whose stage or unfinished run prevented this run from proceeding.
 	WaitingFor []string `json:"waitingFor"`
-	// Verdict is the result of the final etcd scan, ignoring fragments. It is unknown if the cluster
+	// Verdict is the result of the final etcd scan, ignoring fragments. It is skip if the cluster
 	// has no objects to encrypt, and empty if there was no such scan.
 	Verdict report.Result `json:"verdict,omitempty"`
 	// Next tells the operator how to continue.
 	Next string `json:"next,omitempty"`
 }
 
+// ErrVerdictUnknown marks a refusal because the final etcd scan neither passed nor failed.
+var ErrVerdictUnknown = errors.New("the verdict is unknown")
+
 // refusal is the error of a failed safety check.
 type refusal struct{ error }
+
+func (r refusal) Unwrap() error { return r.error }
 
 func refuse(format string, values ...any) error { return refusal{fmt.Errorf(format, values...)} }
 

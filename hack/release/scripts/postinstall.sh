@@ -33,7 +33,8 @@ preserve_directories() {
 restart_if_checks_pass() {
 	unit=$1 config=$2
 	user=$(systemctl show --property User --value "$unit")
-	if report=$(runuser -u "${user:-root}" -- /usr/bin/bao-kms-provider doctor --config "$config" 2>&1); then
+	# Exit code 6 means that no check failed. The previous version may be unable to answer one.
+	if report=$(runuser -u "${user:-root}" -- /usr/bin/bao-kms-provider doctor --config "$config" 2>&1) || [ $? -eq 6 ]; then
 		systemctl try-restart "$unit" || true # systemd logs a failure and retries
 	else
 		printf '%s\n' "$report" \

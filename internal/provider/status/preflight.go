@@ -10,7 +10,7 @@ import (
 
 // KeyMismatchProblem returns the warning that is logged and reported when Facts.KeyMismatch is set.
 func KeyMismatchProblem() *problem.Error {
-	return problem.New("adopted_key_doubtful", "a Decrypt request had this provider's annotations, but its key_id matches no version of "+
+	return problem.New("key_mismatch_suspected", "a Decrypt request had this provider's annotations, but its key_id matches no version of "+
 		"the Transit key: this node or a peer may use the wrong key, or OpenBao was restored from an older backup",
 		"compare transit.keyName, transit.mountPath and the identity fields across nodes "+
 			"('bao-kms-provider config' must print the same fingerprint on each); if they match, check "+

@@ -203,8 +203,8 @@ func TestKeyMismatchWarning(t *testing.T) {
 		}
 		hasWarning := func() bool {
 			check := n.report().Preflight.Checks[slices.Index(nodereport.CheckIDs, nodereport.CheckKeyIDDeterministic)]
-			return check.Reason == "adopted_key_doubtful" && check.Result == nodereport.Warn &&
-				len(n.logRecords("adopted_key_doubtful")) == 1
+			return check.Reason == "key_mismatch_suspected" && check.Result == nodereport.Warn &&
+				len(n.logRecords("key_mismatch_suspected")) == 1
 		}
 		discover(2, 77, "other-provider")
 		discover(1, 77, "openbao-transit") // Version 1 is blocked, so it cannot be compared.
@@ -217,12 +217,12 @@ func TestKeyMismatchWarning(t *testing.T) {
 			t.Error("discovery did not add the unblocked version")
 		}
 		if hasWarning() {
-			t.Error("got adopted_key_doubtful for another provider's data, a blocked version or a valid key_id")
+			t.Error("got key_mismatch_suspected for another provider's data, a blocked version or a valid key_id")
 		}
 		discover(1, 77, "openbao-transit")
 		discover(1, 78, "openbao-transit")
 		if !hasWarning() {
-			t.Errorf("adopted_key_doubtful was not reported exactly once; log:\n%s", n.log)
+			t.Errorf("key_mismatch_suspected was not reported exactly once; log:\n%s", n.log)
 		}
 	})
 }
@@ -237,8 +237,8 @@ func TestKeyMismatchStopsEncryptAfterBootstrap(t *testing.T) {
 			t.Fatal(err)
 		}
 		n.wantReasons(status.IdentityDrift)
-		if len(n.logRecords("adopted_key_doubtful")) != 1 {
-			t.Error("adopted_key_doubtful was not logged exactly once")
+		if len(n.logRecords("key_mismatch_suspected")) != 1 {
+			t.Error("key_mismatch_suspected was not logged exactly once")
 		}
 	})
 }

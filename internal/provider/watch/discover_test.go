@@ -230,8 +230,8 @@ func TestDiscoveryConfirmsStaleMetadata(t *testing.T) {
 		if _, known := n.current.Load().Registry().Lookup(binding.KeyID()); !known {
 			t.Error("discovery did not add version 3")
 		}
-		if len(n.logRecords("adopted_key_doubtful")) != 0 {
-			t.Error("a stale response caused an adopted_key_doubtful warning")
+		if len(n.logRecords("key_mismatch_suspected")) != 0 {
+			t.Error("a stale response caused an key_mismatch_suspected warning")
 		}
 		// Annotations are untrusted, so a failed confirmation must not affect health.
 		binding, err = testScope.Bind(99, 99)

@@ -96,7 +96,7 @@ func (node *testNode) testExcessCapabilities(t *testing.T) {
 		t.Run(c.action, func(t *testing.T) {
 			node.writePolicy(t, policy.Render(mount, key)+policyRule(c.path, c.capability))
 			r := runDoctor(t, node)
-			assertCheck(t, r, "auth.policy", report.Warn, "policy_surplus", c.action, "bao-kms-provider policy openbao")
+			assertCheck(t, r, "auth.policy", report.Warn, "policy_excessive", c.action, "bao-kms-provider policy openbao")
 			assertFindings(t, r, "auth.policy")
 			assertPassed(t, r, "transit.key", "transit.upsert", "transit.roundtrip")
 		})
@@ -115,7 +115,7 @@ func (node *testNode) testExcessCapabilities(t *testing.T) {
 				must(t, node.bao.UpdateRole(t.Context(), map[string]any{"token_policies": []string{framework.PolicyName}}))
 			}()
 			r := runDoctor(t, node)
-			assertCheck(t, r, "auth.policy", report.Warn, "policy_surplus", c.action)
+			assertCheck(t, r, "auth.policy", report.Warn, "policy_excessive", c.action)
 			assertFindings(t, r, "auth.policy")
 		})
 	}
@@ -141,7 +141,7 @@ func TestPolicyWarnsAboutRootToken(t *testing.T) {
 		}
 	})
 	r := runDoctor(t, node)
-	assertCheck(t, r, "auth.policy", report.Warn, "policy_surplus", "root token", "root policy")
+	assertCheck(t, r, "auth.policy", report.Warn, "policy_excessive", "root token", "root policy")
 	assertFindings(t, r, "auth.policy")
 	assertPassed(t, r, "transit.roundtrip")
 }

@@ -75,11 +75,11 @@ func assertWellFormed(t *testing.T, r *output.Report) {
 	t.Helper()
 	seen := map[string]bool{}
 	for _, c := range r.Checks {
-		isFinding := c.Result == report.Warn || c.Result == report.Fail
+		isFinding := c.Result == report.Warn || c.Result == report.Unknown || c.Result == report.Fail
 		switch {
 		case seen[c.ID]:
 			t.Errorf("%s is reported twice", c.ID)
-		case !slices.Contains([]report.Result{report.Pass, report.Warn, report.Skip, report.Fail}, c.Result):
+		case !slices.Contains([]report.Result{report.Pass, report.Warn, report.Skip, report.Unknown, report.Fail}, c.Result):
 			t.Errorf("%s has invalid result %q", c.ID, c.Result)
 		case c.Impact != report.ImpactSafety && c.Impact != report.ImpactAvailability:
 			t.Errorf("%s has invalid impact %q", c.ID, c.Impact)
@@ -127,15 +127,15 @@ func assertCheck(t *testing.T, r *output.Report, id string, result report.Result
 	}
 }
 
-// assertFindings verifies that exactly the given checks fail or warn. Without IDs, it verifies that
-// no check does.
+// assertFindings verifies that exactly the given checks fail, warn or are unknown. Without IDs, it
+// verifies that there is no such check.
 func assertFindings(t *testing.T, r *output.Report, ids ...string) {
 	t.Helper()
 	for _, id := range ids {
 		findCheck(t, r, id)
 	}
 	for _, c := range r.Checks {
-		isFinding := c.Result == report.Fail || c.Result == report.Warn
+		isFinding := c.Result == report.Warn || c.Result == report.Unknown || c.Result == report.Fail
 		if want := slices.Contains(ids, c.ID); isFinding != want {
 			t.Errorf("%s has unexpected result %s: %s", c.ID, c.Result, formatCheck(c))
 		}

@@ -178,7 +178,7 @@ func TestReportsAtEachRotationStage(t *testing.T) {
 	r = verifyRotation(t, node)
 	r.assertRotation(t, "pending", 1)
 	assertFindings(t, r.Report, "status.consistency")
-	assertCheck(t, r.Report, "status.consistency", report.Warn, "not_judged", "start the provider")
+	assertCheck(t, r.Report, "status.consistency", report.Unknown, "not_evaluated", "start the provider")
 
 	node.observeOnce(t)
 	restartedAt := time.Now()

@@ -13,6 +13,7 @@ import (
 // Reason codes of the API server checks.
 const (
 	reasonProviderUnused    = "provider_unused"
+	reasonUsageNotReported  = "usage_not_reported"
 	reasonMetricsUnreadable = "metrics_unreadable"
 	reasonConfigNotLoaded   = "encryption_config_not_loaded"
 	reasonPlaintextWrites   = "plaintext_writes"
@@ -29,14 +30,16 @@ const (
 func checkAPIServerUsage(_ context.Context, e *checkEnv) report.Check {
 	usage := e.running.usage
 	if usage == nil {
-		return newSkip("unknown: the running provider is an older version that does not report API server calls")
+		return newUnknown(reasonUsageNotReported, "the running provider is an older version that does not report API server calls",
+			"after the provider has been restarted with this version, run this command again")
 	}
 	idle := usage.Idle.Round(time.Second).String()
 	switch {
 	case usage.State() == report.UsagePolled:
 		return newPass("an API server called Status " + idle + " ago")
 	case usage.State() == report.UsageUnknown:
-		return newSkip("unknown: no API server has called Status since the provider started " + idle + " ago")
+		// A provider starts before its API server, which then polls only about once a minute.
+		return newSkip("too early to check: the provider started " + idle + " ago, and no API server has called Status yet")
 	case usage.Called:
 		return newFailure(reasonProviderUnused,
 			"the API server stopped calling the provider "+idle+" ago, and might be storing Secrets unencrypted", unusedAdvice)

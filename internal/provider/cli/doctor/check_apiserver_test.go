@@ -22,7 +22,7 @@ func TestAPIServerUsage(t *testing.T) {
 		usage                  *status.Usage
 		want                   report.Result
 	}{
-		{"older provider", "", nil, report.Skip},
+		{"older provider", "", nil, report.Unknown},
 		{"recent start", "file", &status.Usage{Idle: time.Minute}, report.Skip},
 		{"polled", "", &status.Usage{Called: true, Idle: time.Minute}, report.Pass},
 		{"calls stopped", "", &status.Usage{Called: true, Idle: 3 * time.Minute}, report.Fail},

@@ -95,7 +95,7 @@ func checkLogin(ctx context.Context, e *checkEnv) report.Check {
 
 // Reason codes of auth.login.
 const (
-	reasonTokenShort = "token_short"
+	reasonTokenShort = "token_ttl_short"
 	reasonTokenUses  = "token_uses_limited"
 )
 

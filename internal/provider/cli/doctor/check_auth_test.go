@@ -61,7 +61,7 @@ func TestTokenLimits(t *testing.T) {
 		want expectation
 	}{
 		{10 * time.Minute, 0, wantPass("10m;")},
-		{10*time.Minute - time.Second, 0, wantWarn("token_short", "9m59s", "auth.loginBeforeTokenExpiry (5m)", "token_ttl")},
+		{10*time.Minute - time.Second, 0, wantWarn("token_ttl_short", "9m59s", "auth.loginBeforeTokenExpiry (5m)", "token_ttl")},
 		{time.Hour, 5, wantFail("token_uses_limited", "1h0m", "5 requests", "token_num_uses")},
 		{time.Hour, 1, wantFail("token_uses_limited", "1 request:")},
 		{time.Minute, 3, wantFail("token_uses_limited", "auth.loginBeforeTokenExpiry (5m)", "3 requests", "token_num_uses", "token_ttl")},
@@ -135,8 +135,8 @@ func TestEvaluatePolicy(t *testing.T) {
 		want    expectation
 	}{
 		{"least privilege", nil, nil, passing},
-		{"one excess action", nil, []string{"rotate the key"}, wantWarn("policy_surplus")},
-		{"many excess actions", nil, []string{"a", "b", "c", "d", "e", "f", "g", "h"}, wantWarn("policy_surplus")},
+		{"one excess action", nil, []string{"rotate the key"}, wantWarn("policy_excessive")},
+		{"many excess actions", nil, []string{"a", "b", "c", "d", "e", "f", "g", "h"}, wantWarn("policy_excessive")},
 		{"one denied operation", []policy.Operation{policy.Encrypt}, nil, wantFail("policy_missing")},
 		{"denied operations and excess actions", []policy.Operation{policy.Encrypt, policy.Decrypt},
 			[]string{"rotate the key", "delete the key"}, wantFail("policy_missing")},

@@ -24,7 +24,7 @@ const (
 	reasonConfigUnreadable = "config_unreadable"
 	reasonConfigInvalid    = "config_invalid"
 	reasonConfigUnsafe     = "config_unsafe"
-	reasonAsRoot           = "looked_as_root"
+	reasonAsRoot           = "running_as_root"
 )
 
 // maxReportedProblems limits the number of configuration problems in one message.

@@ -80,7 +80,7 @@ func TestConfigPermissionsWarnsAsRoot(t *testing.T) {
 		}
 		return path
 	}
-	asRoot := wantWarn("looked_as_root", "runuser -u openbao-kms")
+	asRoot := wantWarn("running_as_root", "runuser -u openbao-kms")
 	for _, c := range []struct {
 		name  string
 		group config.Group

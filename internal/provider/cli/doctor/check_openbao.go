@@ -18,8 +18,9 @@ const (
 	reasonCAFile              = "ca_file_unusable"
 	reasonAddressLost         = "openbao_address_lost"
 	reasonCertificateExpiring = "certificate_expires_soon"
-	reasonCAExpiring          = "authority_expires_soon"
+	reasonCAExpiring          = "ca_expires_soon"
 	reasonClock               = "clock_skew"
+	reasonNoDate              = "date_header_missing"
 )
 
 const (
@@ -111,7 +112,8 @@ func checkClock(_ context.Context, e *checkEnv) report.Check {
 	case e.health == nil:
 		return newSkipBlockedBy(openbaoReachable)
 	case e.health.Date.IsZero():
-		return newSkip("the OpenBao response has no Date header")
+		return newUnknown(reasonNoDate, "the OpenBao response has no Date header",
+			"configure any proxy in front of OpenBao to forward that header, or compare the clocks manually")
 	}
 	limit, name := skewLimit, "the login tolerance"
 	if e.config.Auth.Method == config.MethodJWT {

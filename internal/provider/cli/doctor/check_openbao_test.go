@@ -88,6 +88,12 @@ func TestClockSkewThresholds(t *testing.T) {
 	}
 }
 
+func TestClockIsUnknownWithoutDateHeader(t *testing.T) {
+	e := newJWTEnv()
+	e.health = &openbao.Health{}
+	wantUnknown("date_header_missing", "Date header").assert(t, clockSkew, checkClock(t.Context(), e))
+}
+
 func resultOf(f report.Check) report.Result {
 	if f.Result == "" {
 		return report.Pass
@@ -113,7 +119,7 @@ func TestServerCertificateExpiry(t *testing.T) {
 			wantWarn("certificate_expires_soon", "13 days", "2026-03-15T11:59:59Z")},
 		{"certificate about to expire", 90 * time.Minute, 0, year, wantWarn("certificate_expires_soon", "1h30m", "2026-03-01T13:30:00Z")},
 		{"CA about to expire", 2 * twoWeeks, 90 * time.Minute, year,
-			wantWarn("authority_expires_soon", "openbao.caCertFile", "1h30m", "2026-03-01T13:30:00Z")},
+			wantWarn("ca_expires_soon", "openbao.caCertFile", "1h30m", "2026-03-01T13:30:00Z")},
 		{"short-lived certificate at the threshold", day, 0, 3 * day, wantPass("2026-03-02T12:00:00Z")},
 		{"short-lived certificate past the threshold", day - time.Minute, 0, 3 * day,
 			wantWarn("certificate_expires_soon", "23h59m", "2026-03-02T11:59:00Z")},

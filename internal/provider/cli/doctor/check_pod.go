@@ -15,8 +15,9 @@ import (
 )
 
 const (
-	reasonNoVolume         = "volume_missing"
-	reasonSingleFileVolume = "volume_is_one_file"
+	reasonNoVolume           = "volume_missing"
+	reasonManifestUnreadable = "manifest_unreadable"
+	reasonSingleFileVolume   = "single_file_volume"
 )
 
 // staticPod is the subset of a static pod manifest that describes volume mounts.
@@ -50,9 +51,12 @@ func checkPodVolumes(_ context.Context, e *checkEnv) report.Check {
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return newPass("no static pod manifest found")
-	case err != nil:
+	case isPermissionError(err): // kubeadm restricts the directory to root.
 		return newSkip("the static pod manifest path cannot be read by " + currentUser() +
 			"; if the provider is a static pod, also run doctor as root")
+	case err != nil:
+		return newUnknown(reasonManifestUnreadable, "the static pod manifest path cannot be read",
+			"verify that the kubelet's manifest directory is a directory, and that the provider's manifest is a regular file")
 	}
 	pod := new(staticPod)
 	if yaml.Unmarshal(manifest, pod) != nil {

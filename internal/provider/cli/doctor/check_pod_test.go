@@ -38,7 +38,7 @@ spec:
 	expect("all paths mounted", passing)
 	write(strings.Replace(completeManifest, "/etc/openbao-kms,", "/etc/openbao-kms/jwt,",
 		1) + "    - {name: d, mountPath: /etc/openbao-kms/ca.pem}\n")
-	expect("single-file mounts", wantWarn("volume_is_one_file", "openbao.caCertFile and auth.jwt.jwtFile", "directory"))
+	expect("single-file mounts", wantWarn("single_file_volume", "openbao.caCertFile and auth.jwt.jwtFile", "directory"))
 	write(completeManifest)
 	e.config.Server.ReportSocketPath = "/run/openbao-kms-report/report.sock"
 	expect("report socket not mounted", wantFail("volume_missing", "of server.reportSocketPath;", "volumeMounts", "bao-kms-provider init"))
@@ -48,5 +48,5 @@ spec:
 	write("\t")
 	expect("invalid manifest", wantFail("volume_missing", "YAML"))
 	e.opts.ManifestDir = manifestPath // not a directory
-	expect("unreadable manifest", wantSkip(currentUser(), "as root"))
+	expect("unreadable manifest", wantUnknown("manifest_unreadable", "directory"))
 }

@@ -14,9 +14,9 @@ import (
 
 // Reason codes of auth.policy.
 const (
-	reasonPolicyMissing = "policy_missing"
-	reasonPolicySurplus = "policy_surplus"
-	reasonPolicyDefault = "policy_default"
+	reasonPolicyMissing   = "policy_missing"
+	reasonPolicyExcessive = "policy_excessive"
+	reasonPolicyDefault   = "policy_default"
 )
 
 // maxReportedExcess limits the number of excess permissions in one message.
@@ -126,7 +126,7 @@ func checkPolicy(ctx context.Context, e *checkEnv) report.Check {
 		return failFromFault(err)
 	}
 	if slices.Contains(capabilities[required[0].Path], "root") {
-		return newWarning(reasonPolicySurplus, "the login returned a root token, which has unrestricted access to OpenBao",
+		return newWarning(reasonPolicyExcessive, "the login returned a root token, which has unrestricted access to OpenBao",
 			usePolicy+" instead of the root policy")
 	}
 	e.deniedOps = findDeniedOperations(capabilities, required)
@@ -206,7 +206,7 @@ func evaluatePolicy(missing []policy.Operation, excess []string) report.Check {
 		}
 		return newFailure(reasonPolicyMissing, message, next)
 	case len(excess) > 0:
-		return newWarning(reasonPolicySurplus, "the policy unnecessarily allows the provider to "+joinWithAnd(excess),
+		return newWarning(reasonPolicyExcessive, "the policy unnecessarily allows the provider to "+joinWithAnd(excess),
 			usePolicy+" and remove its other policies")
 	}
 	return newPass("the token has the required capabilities, and no unnecessary ones on the paths that were checked")

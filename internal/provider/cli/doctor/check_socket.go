@@ -23,7 +23,7 @@ import (
 const (
 	reasonNotRunning         = "provider_not_running"
 	reasonSocketDenied       = "socket_access_denied"
-	reasonNoResponse         = "status_no_answer"
+	reasonNoResponse         = "status_no_response"
 	reasonNotKMSv2           = "not_kms_v2"
 	reasonStatusRefused      = "status_refused"
 	reasonUnhealthy          = "provider_unhealthy"

@@ -22,7 +22,7 @@ const (
 	reasonSocketGroup     = "socket_group_invalid"
 	reasonSocketUnsafe    = "socket_path_unsafe"
 	reasonNoSocketDir     = "socket_directory_missing"
-	reasonSocketDirClosed = "socket_directory_closed"
+	reasonSocketDirClosed = "socket_directory_inaccessible"
 	reasonSocketMode      = "socket_permissions_differ"
 	reasonSocketShared    = "socket_group_shared"
 )

@@ -67,8 +67,8 @@ func TestSocketDirectoryGroupAccessAsRoot(t *testing.T) {
 		{"directory owned by the socket group", other, 0o750, other, passing},
 		{"world-searchable directory", other, 0o751, os.Getegid(), passing},
 		{"directory owned by another group", other, 0o750, os.Getegid(),
-			wantWarn("socket_directory_closed", "server.socketGroup", "server.socketPath", "API server", "0750")},
-		{"no group search permission", other, 0o701, other, wantWarn("socket_directory_closed")},
+			wantWarn("socket_directory_inaccessible", "server.socketGroup", "server.socketPath", "API server", "0750")},
+		{"no group search permission", other, 0o701, other, wantWarn("socket_directory_inaccessible")},
 	} {
 		dir := createSocketDir(t)
 		if err := os.Chown(dir, -1, c.gid); err != nil {
@@ -85,7 +85,7 @@ func TestSocketDirectoryGroupAccessAsRoot(t *testing.T) {
 			e.config.Server.ReportSocketPath, e.config.Server.SocketPath = e.config.Server.SocketPath,
 				filepath.Join(createPublicSocketDir(t), "kms.sock")
 			e.config.Server.ReportSocketGroup = e.config.Server.SocketGroup
-			wantWarn("socket_directory_closed", "server.reportSocketPath",
+			wantWarn("socket_directory_inaccessible", "server.reportSocketPath",
 				"node report").assert(t, c.name+", report", checkSocketPath(t.Context(), e))
 		}
 	}

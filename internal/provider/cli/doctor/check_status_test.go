@@ -81,17 +81,23 @@ func TestPermissionErrorsForWrongUserAsRoot(t *testing.T) {
 		t.Fatal(err)
 	}
 	e := newCheckEnv(Options{ConfigPath: secret, EncryptionConfig: secret, Getenv: func(string) string { return "" }})
-	var valid, permissions, encrypted, denied, path, group report.Check
+	e.opts.ManifestDir = filepath.Join(dir, "manifests")
+	if err := os.Mkdir(e.opts.ManifestDir, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	var valid, permissions, encrypted, denied, path, group, volumes report.Check
 	runUnprivileged(t, func() {
 		valid, permissions = checkConfigValid(t.Context(), e), checkConfigPermissions(t.Context(), e)
 		e.config = config.Default()
 		e.config.Server.SocketPath = sock
 		encrypted, denied = checkEncryptionProvider(t.Context(), e), e.diagnoseStatusError(&kms.UnreachableError{Err: unix.EACCES})
+		volumes = checkPodVolumes(t.Context(), e)
 		e.config.Server.SocketGroup = "12347"
 		group = checkSocketPath(t.Context(), e)
 		e.config.Server.SocketGroup = config.Group(strconv.Itoa(os.Getegid()))
 		path = checkSocketPath(t.Context(), e)
 	})
+	wantSkip("as root").assert(t, podVolumes, volumes)
 	wantSkip(configPermissions).assert(t, configValid, valid)
 	wantFail("config_unsafe", "12345", runAsProvider, "0640 and 0750").assert(t, configPermissions, permissions)
 	wantFail("encryption_config_unreadable", "12345", "--encryption-config - < FILE").assert(t, encryptionKMS, encrypted)
@@ -154,7 +160,7 @@ func TestSocketKMSClassifiesStatusResponses(t *testing.T) {
 		"unknown reason":    {response("v2", testSecret, ""), wantFail("provider_unhealthy", status.Problem(testSecret, "").NextStep)},
 		"another service":   {errorResponse(codes.Unimplemented), wantFail("not_kms_v2", "KMS v2")},
 		"no gRPC":           {errorResponse(codes.Unavailable), wantFail("not_kms_v2", "KMS v2")},
-		"timeout":           {errorResponse(codes.DeadlineExceeded), wantFail("status_no_answer", "3s")},
+		"timeout":           {errorResponse(codes.DeadlineExceeded), wantFail("status_no_response", "3s")},
 		"too many calls":    {errorResponse(codes.ResourceExhausted), wantFail("status_refused", "server.maxConcurrentStatus")},
 		"other gRPC error":  {errorResponse(codes.Internal), wantFail("status_refused", "Internal", "kms.request")},
 	} {

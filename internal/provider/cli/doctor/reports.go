@@ -144,14 +144,14 @@ func (e *checkEnv) failIfNotCompared(checks []report.Check) []report.Check {
 }
 
 // reasonNotEvaluated means that verify-rotation could not run a check.
-const reasonNotEvaluated = "not_judged"
+const reasonNotEvaluated = "not_evaluated"
 
 // VerifyRotation reruns the preflight checks of the node report, including a round trip with random
 // data, and adds the rotation state. It changes nothing in OpenBao.
 //
-// Administrators use the report to approve the next step of a rotation. A skipped check therefore
-// prevents a pass, and the report lists the facts that a single node cannot verify. See
-// docs/design/config-and-cli.md.
+// Administrators use the report to approve the next step of a rotation. Every check is therefore
+// required: one that cannot run prevents a pass. The report also lists the facts that a single node
+// cannot verify. See docs/design/config-and-cli.md.
 func VerifyRotation(ctx context.Context, o Options) *output.Report {
 	e := newCheckEnv(o)
 	defer e.close()
@@ -161,14 +161,15 @@ func VerifyRotation(ctx context.Context, o Options) *output.Report {
 // buildVerificationReport builds the verify-rotation report. The caller must finalize it.
 func (e *checkEnv) buildVerificationReport(ctx context.Context, checks []report.Check) *output.Report {
 	r := e.buildRotationReport(ctx, checks)
-	r.Checks = e.warnOnSkipped(r.Checks)
+	r.Checks = e.markUnevaluated(r.Checks)
 	r.Confidence, r.Limitations = report.ConfidenceLimited, slices.Clone(report.Limitations)
 	r.Next = e.nextSteps(r)
 	return r
 }
 
-// warnOnSkipped converts skipped checks into warnings, unless a failed check already explains them.
-func (e *checkEnv) warnOnSkipped(checks []report.Check) []report.Check {
+// markUnevaluated makes skipped checks unknown, unless a failed check already explains them. On a
+// node without saved state, whose provider may never have started, they become warnings instead.
+func (e *checkEnv) markUnevaluated(checks []report.Check) []report.Check {
 	checks = slices.Clone(checks)
 	if report.WorstResult(checks) == report.Fail {
 		for i, c := range checks {
@@ -193,7 +194,10 @@ func (e *checkEnv) warnOnSkipped(checks []report.Check) []report.Check {
 		if c.ID == statusConsistency && e.running == nil {
 			message = "no provider is listening on server.socketPath, so the key_id that this node serves was not checked"
 		}
-		c.Result, c.Reason, c.Message, c.NextStep = report.Warn, reasonNotEvaluated, message, next
+		c.Result, c.Reason, c.Message, c.NextStep = report.Unknown, reasonNotEvaluated, message, next
+		if e.simulated {
+			c.Result = report.Warn
+		}
 		checks[i] = c
 	}
 	return checks

@@ -152,7 +152,7 @@ func TestVerifyRotationReports(t *testing.T) {
 }
 
 // Administrators use the result to approve a change, so a skipped check must prevent a pass.
-func TestVerifyRotationWarnsOnSkippedChecks(t *testing.T) {
+func TestVerifyRotationReportsSkippedChecksAsUnknown(t *testing.T) {
 	s := newScenario(t)
 	s.running = nil
 	checks := stubResults(report.CheckIDs)
@@ -160,18 +160,19 @@ func TestVerifyRotationWarnsOnSkippedChecks(t *testing.T) {
 	checks[i].Result, checks[i].SkippedBecause = report.Skip, []string{socketKMS}
 	checks[0].Result, checks[0].Message = report.Skip, "skip message"
 	r := s.buildVerificationReport(t.Context(), checks).Finalize(output.KindRotation)
-	if r.Result != report.Warn {
-		t.Errorf("Result = %s, want warn", r.Result)
+	if r.Result != report.Unknown {
+		t.Errorf("Result = %s, want unknown", r.Result)
 	}
 	for index, wantText := range map[int]string{i: "server.socketPath", 0: "skip message"} {
-		if c := r.Checks[index]; c.Result != report.Warn || c.Reason != "not_judged" ||
+		if c := r.Checks[index]; c.Result != report.Unknown || c.Reason != "not_evaluated" ||
 			!strings.Contains(c.Message, wantText) || c.NextStep == "" {
-			t.Errorf("%s = %+v, want a not_judged warning containing %q", c.ID, c, wantText)
+			t.Errorf("%s = %+v, want an unknown, not_evaluated check containing %q", c.ID, c, wantText)
 		}
 	}
 	// Before the first start, the only remedy is to start the provider.
 	s.simulated = true
-	if r := s.buildVerificationReport(t.Context(), checks); !strings.HasPrefix(r.Checks[0].NextStep, "start the provider") {
+	if r := s.buildVerificationReport(t.Context(), checks); report.WorstResult(r.Checks) != report.Warn ||
+		!strings.HasPrefix(r.Checks[0].NextStep, "start the provider") {
 		t.Errorf("%s without state = %+v, want advice to start the provider", r.Checks[0].ID, r.Checks[0])
 	}
 	s.simulated = false

@@ -56,7 +56,7 @@ func failFromProblem(reason string, err error) report.Check {
 }
 
 // runChecks runs the checks with the given IDs and their prerequisites. It returns any unrequested
-// prerequisites that failed or warned, followed by the requested checks in the order of ids.
+// prerequisites that ran and did not pass, followed by the requested checks in the order of ids.
 func runChecks(ctx context.Context, e *checkEnv, table []check, ids []string) []report.Check {
 	selected := slices.Clone(ids)
 	for i := len(table) - 1; i >= 0; i-- { // Iterate backward to include transitive prerequisites.
@@ -72,7 +72,7 @@ func runChecks(ctx context.Context, e *checkEnv, table []check, ids []string) []
 		}
 		result := c.evaluate(ctx, e, results)
 		results[c.id] = result
-		if !slices.Contains(ids, c.id) && (result.Result == report.Fail || result.Result == report.Warn) {
+		if !slices.Contains(ids, c.id) && result.Result.Severity() > report.Pass.Severity() {
 			reported = append(reported, result)
 		}
 	}
@@ -82,7 +82,7 @@ func runChecks(ctx context.Context, e *checkEnv, table []check, ids []string) []
 	return reported
 }
 
-// evaluate runs the check, or skips it if a prerequisite failed or was skipped.
+// evaluate runs the check, or skips it unless every prerequisite passed or warned.
 func (c check) evaluate(ctx context.Context, e *checkEnv, results map[string]report.Check) report.Check {
 	var blockers []string
 	for _, id := range c.prerequisites {

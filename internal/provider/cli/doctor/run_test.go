@@ -117,6 +117,9 @@ func wantPass(substrings ...string) expectation { return expectation{report.Pass
 func wantWarn(reason string, substrings ...string) expectation {
 	return expectation{report.Warn, reason, substrings}
 }
+func wantUnknown(reason string, substrings ...string) expectation {
+	return expectation{report.Unknown, reason, substrings}
+}
 func wantFail(reason string, substrings ...string) expectation {
 	return expectation{report.Fail, reason, substrings}
 }
@@ -137,8 +140,7 @@ func (e expectation) assert(t *testing.T, name string, got report.Check) {
 			t.Errorf("%s does not contain %q: %s", name, substring, text)
 		}
 	}
-	if isFinding := got.Result == report.Warn ||
-		got.Result == report.Fail; isFinding && (got.Message == "" || got.NextStep == "" || got.Reason == "") {
+	if got.Result.Severity() > report.Pass.Severity() && (got.Message == "" || got.NextStep == "" || got.Reason == "") {
 		t.Errorf("%s lacks a reason, message or next step: %+v", name, got)
 	}
 	for _, forbidden := range []string{testSecret, "/run", "/var", "\n"} {

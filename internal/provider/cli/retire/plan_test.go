@@ -104,8 +104,10 @@ func TestPlanRejectsRequest(t *testing.T) {
 			report.Fail, registry.InMemory, "lower state.retiredBefore"},
 		{"failed prerequisite", nodeWithCheck(newFailure("transit.upsert", "upsert_allowed", "m", "n")),
 			Request{BeforeVersion: 2}, report.Skip, "", ""},
+		{"unknown prerequisite", nodeWithCheck(report.Check{ID: "transit.upsert", Result: report.Unknown}),
+			Request{BeforeVersion: 2}, report.Fail, "not_evaluated", "transit.upsert"},
 		{"skipped prerequisite", nodeWithCheck(report.Check{ID: "transit.upsert", Result: report.Skip}),
-			Request{BeforeVersion: 2}, report.Fail, "not_judged", "transit.upsert"},
+			Request{BeforeVersion: 2}, report.Fail, "not_evaluated", "transit.upsert"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			p := c.request.buildPlan(c.node)

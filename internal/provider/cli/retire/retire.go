@@ -149,6 +149,7 @@ func (p *plan) evaluateRequest(req Request, n *doctor.Node) report.Check {
 	for _, c := range n.Checks {
 		idsByResult[c.Result] = append(idsByResult[c.Result], c.ID)
 	}
+	unevaluated := slices.Concat(idsByResult[report.Unknown], idsByResult[report.Skip])
 	switch {
 	case n.Rules.InMemory:
 		return req.rejectInMemory()
@@ -156,9 +157,9 @@ func (p *plan) evaluateRequest(req Request, n *doctor.Node) report.Check {
 		return report.Check{ID: id, Impact: report.ImpactSafety, Result: report.Skip, SkippedBecause: idsByResult[report.Fail]}
 	case n.Registry == nil:
 		return newFailure(id, reasonUnavailable, "this node has no key registry yet, so it has no version to retire or restore", startOnce)
-	case idsByResult[report.Skip] != nil:
-		return newFailure(id, "not_judged",
-			"cannot create a plan because these checks were skipped: "+strings.Join(idsByResult[report.Skip], ", "),
+	case len(unevaluated) > 0:
+		return newFailure(id, "not_evaluated",
+			"cannot create a plan because these checks were not evaluated: "+strings.Join(unevaluated, ", "),
 			"run 'bao-kms-provider doctor' and follow its advice for these checks")
 	}
 	next, versions, err := req.runTransition(n.Registry, n.Metadata, n.Rules)
