@@ -15,7 +15,6 @@ import (
 
 	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/cli"
-	"github.com/baokms/baokms/internal/planfile"
 	"github.com/baokms/baokms/internal/provider/cli/doctor"
 	"github.com/baokms/baokms/internal/provider/cli/output"
 	"github.com/baokms/baokms/internal/provider/cli/retire"
@@ -33,37 +32,35 @@ const (
 
 // changeOptions holds the inputs of retire-versions and restore-versions.
 type changeOptions struct {
-	configPath, format     *string
-	apply, restart, dryRun bool
-	request                retire.Request
-	reviewed               retire.ReviewedPlan
-	planPath               string
-	planContent            []byte
+	retire.Command
+	configPath, format *string
+	planPath           string
+	planContent        []byte
 }
 
 func addChangeFlags(cmd *cobra.Command) *changeOptions {
 	o := &changeOptions{configPath: addConfigFlag(cmd), format: cli.AddOutputFlag(cmd)}
-	cmd.Flags().BoolVar(&o.apply, "apply", false, "apply the reviewed plan")
-	cmd.Flags().BoolVar(&o.dryRun, dryRunFlag, false, "only check the reviewed plan, while the provider is running; requires --apply")
-	cmd.Flags().BoolVar(&o.restart, restartFlag, false,
+	cmd.Flags().BoolVar(&o.Apply, "apply", false, "apply the reviewed plan")
+	cmd.Flags().BoolVar(&o.DryRun, dryRunFlag, false, "only check the reviewed plan, while the provider is running; requires --apply")
+	cmd.Flags().BoolVar(&o.Restart, restartFlag, false,
 		"stop the provider, apply, restart it and wait until it is ready; requires --apply (default true for root)")
-	cmd.Flags().StringVar(&o.reviewed.StateHash, stateHashFlag, "", "`stateHash` of the reviewed plan; requires --apply")
+	cmd.Flags().StringVar(&o.Reviewed.StateHash, stateHashFlag, "", "`stateHash` of the reviewed plan; requires --apply")
 	return o
 }
 
 // validate rejects incomplete flag combinations and a malformed hash.
 func (o *changeOptions) validate(cmd *cobra.Command) error {
 	for _, name := range []string{planFlag, stateHashFlag, restartFlag, dryRunFlag} {
-		if cmd.Flags().Changed(name) && !o.apply {
+		if cmd.Flags().Changed(name) && !o.Apply {
 			return cli.UsageError("--" + name + " requires --apply; no changes were made")
 		}
 	}
 	switch {
-	case !o.apply || o.planPath != "":
+	case !o.Apply || o.planPath != "":
 		return nil
-	case o.reviewed.StateHash == "":
+	case o.Reviewed.StateHash == "":
 		return cli.UsageError("--apply requires --expected-state-hash; run without --apply, review the plan and pass its stateHash")
-	case !registry.IsHash(o.reviewed.StateHash):
+	case !registry.IsHash(o.Reviewed.StateHash):
 		return cli.UsageError(`--expected-state-hash must be "sha256:" followed by 64 lowercase hex digits; copy it from the plan`)
 	}
 	return nil
@@ -80,20 +77,14 @@ func (a *app) runChange(cmd *cobra.Command, o *changeOptions) error {
 			return err
 		}
 	}
-	if o.reviewed.CallerRestarts = cmd.Flags().Changed(restartFlag); !o.reviewed.CallerRestarts {
-		o.restart = o.apply && os.Geteuid() == 0
+	if o.Reviewed.CallerRestarts = cmd.Flags().Changed(restartFlag); !o.Reviewed.CallerRestarts {
+		o.Restart = o.Apply && os.Geteuid() == 0
 	}
-	if o.restart && !c.State.InMemory() {
+	if o.NeedsStateOwner(c) {
 		return a.runAsStateOwner(cmd, o, c)
 	}
 	return a.runReport(cmd.Context(), *o.configPath, *o.format, func(ctx context.Context, node doctor.Options) (*output.Report, error) {
-		switch {
-		case !o.apply:
-			return retire.Plan(ctx, node, o.request), nil
-		case o.dryRun || c.State.InMemory():
-			return retire.DryRun(ctx, node, o.request, o.reviewed), nil
-		}
-		return retire.Apply(ctx, node, o.request, o.reviewed)
+		return o.Run(ctx, node, c)
 	})
 }
 
@@ -107,11 +98,9 @@ func (o *changeOptions) loadPlan(stdin io.Reader, c *config.Config) (err error) 
 	if err != nil {
 		return cli.Exit(cli.ExitUsage, fmt.Errorf("--plan: %w", err))
 	}
-	o.reviewed.File, err = planfile.Parse(o.planContent, c.Transit.KeyIDScope.ProviderName, c.Fingerprint())
-	if err != nil {
-		return cli.ExitWithResult(report.Fail, fmt.Errorf("--plan: %w; nothing was changed; %s", err, retire.RegenerateAdvice))
+	if err := o.SetPlanFile(o.planContent, c); err != nil {
+		return cli.ExitWithResult(report.Fail, fmt.Errorf("--plan: %w", err))
 	}
-	o.request.BeforeVersion = int(o.reviewed.File.BeforeVersion)
 	return nil
 }
 
@@ -134,7 +123,7 @@ func (a *app) runAsStateOwner(cmd *cobra.Command, o *changeOptions, c *config.Co
 	// A dropped SSH connection must not leave the provider stopped.
 	signal.Ignore(syscall.SIGHUP, syscall.SIGPIPE)
 	n := retire.Node{Executable: self, Config: c, Manifest: c.Instance().ManifestPath(), Stdin: o.planContent, Log: a.stderr}
-	if o.dryRun {
+	if o.DryRun {
 		err = n.Run(args, a.stdout, a.stderr)
 	} else {
 		err = n.Restart(cmd.Context(), args, a.stdout, a.stderr)

@@ -50,7 +50,7 @@ retirement. restore-versions reverses it while OpenBao still has the version.`,
 		Args: cobra.NoArgs,
 	}
 	o := addChangeFlags(cmd)
-	cmd.Flags().IntVar(&o.request.BeforeVersion, beforeVersionFlag, 0, "lowest Transit key `version` to keep, at least 2")
+	cmd.Flags().IntVar(&o.Request.BeforeVersion, beforeVersionFlag, 0, "lowest Transit key `version` to keep, at least 2")
 	cmd.Flags().StringVar(&o.planPath, planFlag, "", "reviewed plan `file`, or - for standard input; requires --apply")
 	cli.RegisterCompletion(cmd, planFlag, cobra.ShellCompDirectiveDefault)
 	cmd.PreRunE = func(cmd *cobra.Command, _ []string) error { return validateRetireFlags(cmd, o) }
@@ -59,7 +59,7 @@ retirement. restore-versions reverses it while OpenBao still has the version.`,
 }
 
 func validateRetireFlags(cmd *cobra.Command, o *changeOptions) error {
-	isSet, before := cmd.Flags().Changed, o.request.BeforeVersion
+	isSet, before := cmd.Flags().Changed, o.Request.BeforeVersion
 	switch {
 	case isSet(planFlag) && (isSet(beforeVersionFlag) || isSet(stateHashFlag)):
 		return cli.UsageError("the file of --plan contains the version and the hashes; omit --before-version and --expected-state-hash")
@@ -91,9 +91,9 @@ Without --apply, it only prints the plan and the command that applies it.
 		Args: cobra.NoArgs,
 	}
 	o := addChangeFlags(cmd)
-	cmd.Flags().Var((*versionsFlag)(&o.request.Versions), "versions", "removed Transit key versions to restore (required)")
+	cmd.Flags().Var((*versionsFlag)(&o.Request.Versions), "versions", "removed Transit key versions to restore (required)")
 	cmd.PreRunE = func(cmd *cobra.Command, _ []string) error {
-		if len(o.request.Versions) == 0 {
+		if len(o.Request.Versions) == 0 {
 			return missingFlagsError("--versions")
 		}
 		return o.validate(cmd)

@@ -151,5 +151,5 @@ func (j job) checkOutcome(c *output.Change) report.Check {
 }
 
 func (j job) newPlanMismatch(message string) report.Check {
-	return newFailure(planOutcome, reasonDiffers, message+" ("+j.commandArgs()+"); nothing was changed", RegenerateAdvice)
+	return newFailure(planOutcome, reasonDiffers, message+" ("+j.commandArgs()+"); nothing was changed", regenerateAdvice)
 }

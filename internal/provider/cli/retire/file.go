@@ -11,8 +11,8 @@ import (
 	"github.com/baokms/baokms/internal/provider/registry"
 )
 
-// RegenerateAdvice is the remedy for a plan file that this node rejects.
-const RegenerateAdvice = "use this cluster's current plan file, or generate a new one and have it reviewed"
+// regenerateAdvice is the remedy for a plan file that this node rejects.
+const regenerateAdvice = "use this cluster's current plan file, or generate a new one and have it reviewed"
 
 func convertVersions(versions []int) (converted []int32) {
 	for _, version := range versions {
@@ -56,7 +56,7 @@ func diagnoseStaleFile(file *retirement.Retirement, current *registry.Registry) 
 	}
 	return newFailure(planReviewed, reasonStale,
 		fmt.Sprintf("the plan was generated at %s for the nodes [%s], but %s", file.PlannedAt, strings.Join(names, ", "), cause),
-		RegenerateAdvice)
+		regenerateAdvice)
 }
 
 // checkInMemory verifies that the configuration of a provider in memory mode applies the file.
