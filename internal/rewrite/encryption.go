@@ -24,8 +24,8 @@ type encryptionGuard struct {
 	checked string
 }
 
-// evaluate returns the verdict for the given resources. A rewrite has no access to a provider, so it
-// accepts any that the API server lists.
+// evaluate returns the verdict for the given resources. A rewrite has no access to a provider, so
+// it accepts any that the API server lists.
 func (g *encryptionGuard) evaluate(resources ...string) metrics.Verdict {
 	server := g.facts
 	server.PlaintextResources = slices.DeleteFunc(slices.Clone(server.PlaintextResources),

@@ -109,9 +109,9 @@ type WriteTracker struct {
 	modes    map[string]writeMode
 }
 
-// Update records s and returns its facts. A resource is in PlaintextResources from a plaintext write
-// under the loaded configuration until the API server encrypts it, reloads or restarts. Undated
-// writes are omitted, because a later call reports the resource if they continue.
+// Update records s and returns its facts. A resource is in PlaintextResources from a plaintext
+// write under the loaded configuration until the API server encrypts it, reloads or restarts.
+// Undated writes are omitted, because a later call reports the resource if they continue.
 func (t *WriteTracker) Update(s *Snapshot) APIServerFacts {
 	if s.startedAt != t.previous.startedAt {
 		*t = WriteTracker{}

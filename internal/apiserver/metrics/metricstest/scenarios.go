@@ -33,8 +33,8 @@ func Scenarios(t testing.TB, keyIDHash string) []Scenario {
 		reloaded = `apiserver_encryption_config_controller_automatic_reload_last_timestamp_seconds{status="success"} 5` + "\n"
 
 		plaintext, encrypted = "", "k8s:enc:kms:v2:p:"
-		// Before Kubernetes 1.32, the counters have no resource label. Since then, it is empty for the
-		// API server's internal writes.
+		// Before Kubernetes 1.32, the counters have no resource label. Since then, it is empty for
+		// the API server's internal writes.
 		unlabeled, internal = "", `resource="",`
 		secrets, events     = `resource="secrets",`, `resource="events",`
 	)
