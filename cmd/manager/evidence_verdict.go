@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/baokms/baokms/internal/apiserver/encryptionconfig"
 	"github.com/baokms/baokms/internal/cli"
 	"github.com/baokms/baokms/internal/evidence"
 )
@@ -28,7 +29,7 @@ func addVerdictFlags(cmd *cobra.Command) *verdictFlags {
 }
 
 // loadConfig validates the flags and returns the configuration, or nil if no verdict is requested.
-func (f *verdictFlags) loadConfig(cmd *cobra.Command) (*evidence.EncryptionConfig, error) {
+func (f *verdictFlags) loadConfig(cmd *cobra.Command) (*encryptionconfig.Config, error) {
 	// An empty path, such as an unset variable in a script, must not skip the verdict.
 	if !cmd.Flags().Changed("encryption-config") {
 		if len(f.ignored) > 0 {
@@ -41,10 +42,10 @@ func (f *verdictFlags) loadConfig(cmd *cobra.Command) (*evidence.EncryptionConfi
 			return nil, cli.UsageError(fmt.Sprintf("--ignore: %q is not one of %s", name, strings.Join(evidence.OptionalChecks, ", ")))
 		}
 	}
-	var config *evidence.EncryptionConfig
+	var config *encryptionconfig.Config
 	content, err := os.ReadFile(f.configPath)
 	if err == nil {
-		config, err = evidence.ParseEncryptionConfig(content)
+		config, err = encryptionconfig.Parse(content)
 	}
 	if err != nil {
 		return nil, cli.Exit(cli.ExitUsage, fmt.Errorf("--encryption-config: %w", err))

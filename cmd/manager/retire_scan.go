@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/baokms/baokms/api/retirement"
+	"github.com/baokms/baokms/internal/apiserver/encryptionconfig"
 	"github.com/baokms/baokms/internal/cli"
 	"github.com/baokms/baokms/internal/evidence"
 )
@@ -27,7 +28,7 @@ type scanSources struct {
 	prefix         string
 	server         *serverFlags
 	verdict        verdictFlags
-	config         *evidence.EncryptionConfig
+	config         *encryptionconfig.Config
 }
 
 func addScanSourceFlags(cmd *cobra.Command) *scanSources {

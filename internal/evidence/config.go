@@ -1,83 +1,43 @@
 package evidence
 
 import (
-	"crypto/sha256"
-	"errors"
-	"fmt"
 	"slices"
 	"strings"
 
 	"k8s.io/apimachinery/pkg/runtime/schema"
-	apiserverv1 "k8s.io/apiserver/pkg/apis/apiserver/v1"
-	"sigs.k8s.io/yaml"
+
+	"github.com/baokms/baokms/internal/apiserver/encryptionconfig"
 )
 
-// EncryptionConfig holds the rules of an API server's EncryptionConfiguration, without its keys.
-type EncryptionConfig struct {
-	sha256 string
-	rules  []encryptionRule
-}
+// encryptionRules holds one rule for each distinct resource name in an EncryptionConfiguration, in
+// the order of the file. It resolves resources as spelled in etcd keys.
+type encryptionRules []encryptionRule
 
 // encryptionRule describes how the API server stores the resources that match a pattern.
 type encryptionRule struct {
 	name    string // the pattern as written in the file
-	pattern schema.GroupResource
+	pattern encryptionconfig.Resource
 	// covered is false if identity is the only provider, which exempts the resources.
 	covered bool
 	// writer is the name of the first provider, or empty if that is not a KMS v2 provider.
 	writer string
 }
 
-var (
-	errInvalidConfig = errors.New("not a valid EncryptionConfiguration; pass the file given to the API server's --encryption-provider-config")
-	errMaskedRule    = errors.New("the API server rejects a resource that follows a matching wildcard; move the wildcard last")
-)
-
-// ParseEncryptionConfig parses an EncryptionConfiguration in YAML or JSON. Its errors omit the
-// parser's message, which could quote a key.
-func ParseEncryptionConfig(content []byte) (*EncryptionConfig, error) {
-	var file apiserverv1.EncryptionConfiguration
-	if yaml.UnmarshalStrict(content, &file) != nil || len(file.Resources) == 0 ||
-		file.Kind != "EncryptionConfiguration" && file.Kind != "EncryptionConfig" {
-		return nil, errInvalidConfig
-	}
-	config := &EncryptionConfig{sha256: fmt.Sprintf("%x", sha256.Sum256(content))}
-	for _, entry := range file.Resources {
-		if len(entry.Providers) == 0 || len(entry.Resources) == 0 {
-			return nil, errInvalidConfig
-		}
+func newEncryptionRules(config *encryptionconfig.Config) (rules encryptionRules) {
+	for _, entry := range config.Rules {
 		for _, name := range entry.Resources {
-			if err := config.addRule(name, entry.Providers); err != nil {
-				return nil, fmt.Errorf("resource %q: %w", name, err)
+			pattern := encryptionconfig.ParseResource(name)
+			if slices.ContainsFunc(rules, func(r encryptionRule) bool { return r.pattern == pattern }) {
+				continue
 			}
+			rule := encryptionRule{name: name, pattern: pattern, covered: config.Covers(pattern)}
+			if first := config.ProvidersFor(pattern)[0]; first.Type == encryptionconfig.KMSv2 {
+				rule.writer = first.Name
+			}
+			rules = append(rules, rule)
 		}
 	}
-	return config, nil
-}
-
-// addRule follows k8s.io/apiserver/pkg/server/options/encryptionconfig: a repeated resource gains
-// providers for reading, and the first provider still writes.
-func (c *EncryptionConfig) addRule(name string, providers []apiserverv1.ProviderConfiguration) error {
-	rule := encryptionRule{
-		name: name, pattern: schema.ParseGroupResource(name),
-		covered: slices.ContainsFunc(providers, func(p apiserverv1.ProviderConfiguration) bool { return p.Identity == nil }),
-	}
-	if kms := providers[0].KMS; kms != nil && kms.APIVersion == "v2" {
-		rule.writer = kms.Name
-	}
-	switch i := slices.IndexFunc(c.rules, func(r encryptionRule) bool { return r.matches(rule.pattern) }); {
-	case i < 0:
-		c.rules = append(c.rules, rule)
-	case c.rules[i].pattern.Resource == "*":
-		return errMaskedRule
-	default:
-		c.rules[i].covered = c.rules[i].covered || rule.covered
-	}
-	return nil
-}
-
-func (r encryptionRule) matches(resource schema.GroupResource) bool {
-	return r.pattern == resource || r.pattern.Resource == "*" && (r.pattern.Group == "*" || r.pattern.Group == resource.Group)
+	return rules
 }
 
 // internalPaths hold the API server's address leases and allocation bitmaps, and kine's health key.
@@ -85,13 +45,14 @@ func (r encryptionRule) matches(resource schema.GroupResource) bool {
 var internalPaths = []string{"masterleases", "peerserverleases", "ranges", "health"}
 
 // findRule returns the rule for a resource as spelled in etcd keys, or the zero value.
-func (c *EncryptionConfig) findRule(path string) encryptionRule {
+func (rules encryptionRules) findRule(path string) encryptionRule {
 	if slices.Contains(internalPaths, path) {
 		return encryptionRule{}
 	}
 	resource, isKnown := resolveStoragePath(path)
-	for _, rule := range c.rules {
-		if isKnown && rule.matches(resource) || !isKnown && rule.canMatchName(path) {
+	target := encryptionconfig.Resource{Group: resource.Group, Name: resource.Resource}
+	for _, rule := range rules {
+		if isKnown && rule.pattern.Matches(target) || !isKnown && rule.canMatchName(path) {
 			return rule
 		}
 	}
@@ -104,27 +65,17 @@ func (c *EncryptionConfig) findRule(path string) encryptionRule {
 func (r encryptionRule) canMatchName(name string) bool {
 	group := r.pattern.Group
 	isBuiltInGroup := !strings.Contains(group, ".") || strings.HasSuffix(group, ".k8s.io")
-	if r.pattern.Resource == name {
+	if r.pattern.Name == name {
 		return isBuiltInGroup || r.covered
 	}
-	return r.pattern.Resource == "*" && r.covered
+	return r.pattern.Name == encryptionconfig.Wildcard && r.covered
 }
 
 // omitsGroup reports whether a resource has no rule, but a rule lists its name without a group.
-func (c *EncryptionConfig) omitsGroup(path string) bool {
+func (rules encryptionRules) omitsGroup(path string) bool {
 	resource, isKnown := resolveStoragePath(path)
-	unqualified := schema.GroupResource{Resource: resource.Resource}
-	isCoreResource := builtInResources()[resource.Resource] == unqualified
-	return isKnown && !isCoreResource && c.findRule(path) == encryptionRule{} &&
-		slices.ContainsFunc(c.rules, func(r encryptionRule) bool { return r.covered && r.pattern == unqualified })
-}
-
-// Covers reports whether the configuration encrypts an API resource. The core group is "".
-func (c *EncryptionConfig) Covers(group, resource string) bool {
-	for _, rule := range c.rules {
-		if rule.matches(schema.GroupResource{Group: group, Resource: resource}) {
-			return rule.covered
-		}
-	}
-	return false
+	unqualified := encryptionconfig.Resource{Name: resource.Resource}
+	isCoreResource := builtInResources()[resource.Resource] == schema.GroupResource{Resource: resource.Resource}
+	return isKnown && !isCoreResource && rules.findRule(path) == encryptionRule{} &&
+		slices.ContainsFunc(rules, func(r encryptionRule) bool { return r.covered && r.pattern == unqualified })
 }

@@ -31,9 +31,9 @@ type Evidence struct {
 	OtherUsage    []OtherUsage  `json:"otherUsage"`
 	OutsidePrefix OutsidePrefix `json:"outsidePrefix"`
 	Residue       Residue       `json:"residue"`
-	// Verdict and config are nil until Verify is called.
+	// Verdict and rules are nil until Verify is called.
 	Verdict *Verdict `json:"verdict,omitempty"`
-	config  *EncryptionConfig
+	rules   encryptionRules
 	// KeyCheck is nil until DecryptSeeds or CompareKey is called.
 	KeyCheck *KeyCheck `json:"keyCheck,omitempty"`
 }

@@ -53,13 +53,13 @@ func (e Evidence) resourcesToRewrite() []string {
 		}
 	}
 	for _, o := range e.OtherUsage {
-		if o.Live > 0 && (len(e.KeyUsage) > 0 || e.config != nil) && o.Encryption != Unknown && e.isRelevant(o) {
+		if o.Live > 0 && (len(e.KeyUsage) > 0 || e.rules != nil) && o.Encryption != Unknown && e.isRelevant(o) {
 			names = append(names, o.Resource)
 		}
 	}
-	if e.config != nil {
+	if e.rules != nil {
 		// Unless a KMS provider is first, a rewrite could even decrypt the objects.
-		names = slices.DeleteFunc(names, func(name string) bool { return e.config.findRule(name).writer == "" })
+		names = slices.DeleteFunc(names, func(name string) bool { return e.rules.findRule(name).writer == "" })
 	}
 	slices.Sort(names)
 	return slices.Compact(names)

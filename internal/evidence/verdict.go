@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/baokms/baokms/api/report"
+	"github.com/baokms/baokms/internal/apiserver/encryptionconfig"
 )
 
 // IDs of the checks in a Verdict.
@@ -43,12 +44,12 @@ func newCheck(id string, result report.Result, format string, values ...any) rep
 }
 
 // Verify compares the scan with config and sets e.Verdict. ignored is a subset of OptionalChecks.
-func (e *Evidence) Verify(config *EncryptionConfig, ignored []string) {
-	e.config = config
+func (e *Evidence) Verify(config *encryptionconfig.Config, ignored []string) {
+	e.rules = newEncryptionRules(config)
 	live := e.tallyObjects(func(live, _ int64) int64 { return live })
 	retained := e.tallyObjects(func(_, retained int64) int64 { return retained })
 	v := &Verdict{
-		EncryptionConfigSHA256: config.sha256, CoveredResources: live.covered.resources(),
+		EncryptionConfigSHA256: config.SHA256, CoveredResources: live.covered.resources(),
 		Checks: []report.Check{e.checkLive(live), checkRetained(retained), e.checkResidual(), e.checkFragments(), e.checkCompleteness()},
 	}
 	for i, check := range v.Checks {
@@ -57,8 +58,8 @@ func (e *Evidence) Verify(config *EncryptionConfig, ignored []string) {
 		}
 	}
 	v.Result = report.WorstResult(v.Checks)
-	for _, rule := range config.rules {
-		if rule.covered && !slices.ContainsFunc(v.CoveredResources, func(r string) bool { return config.findRule(r) == rule }) {
+	for _, rule := range e.rules {
+		if rule.covered && !slices.ContainsFunc(v.CoveredResources, func(r string) bool { return e.rules.findRule(r) == rule }) {
 			v.UnmatchedResources = append(v.UnmatchedResources, rule.name)
 		}
 	}
@@ -132,7 +133,7 @@ func (e *Evidence) tallyObjects(selectCount func(live, retained int64) int64) ta
 	add := func(resource, encryption string, count int64) {
 		switch {
 		case count == 0:
-		case e.config.findRule(resource).covered:
+		case e.rules.findRule(resource).covered:
 			t.addCovered(resource, encryption, count)
 		case encryption != Identity && encryption != Unknown:
 			t.unexpected[resource] += count
@@ -172,7 +173,7 @@ func (t tally) findProblem(id, remedy string) (report.Check, bool) {
 }
 
 func (e *Evidence) checkLive(t tally) report.Check {
-	for _, rule := range e.config.rules {
+	for _, rule := range e.rules {
 		if rule.covered && rule.writer == "" {
 			return newCheck(CheckLive, report.Fail, "The first provider for %s is not a KMS v2 provider. List bao-kms-provider first, "+
 				"then rewrite the objects.", rule.name)
@@ -203,7 +204,7 @@ func (e *Evidence) checkLive(t tally) report.Check {
 func (e *Evidence) findUnqualifiedResources() resourceCounts {
 	counts := resourceCounts{}
 	for _, o := range e.OtherUsage {
-		if o.Live > 0 && e.config.omitsGroup(o.Resource) {
+		if o.Live > 0 && e.rules.omitsGroup(o.Resource) {
 			counts[o.Resource] += o.Live
 		}
 	}
@@ -267,15 +268,15 @@ func (e *Evidence) checkCompleteness() report.Check {
 // isCovered reports whether a resource should be encrypted. Without a configuration, it assumes so
 // for Secrets and for resources that have an object encrypted by bao-kms-provider.
 func (e Evidence) isCovered(resource string) bool {
-	if e.config != nil {
-		return e.config.findRule(resource).covered
+	if e.rules != nil {
+		return e.rules.findRule(resource).covered
 	}
 	return resource == "secrets" || slices.ContainsFunc(e.KeyUsage, func(n KeyUsage) bool { return n.Resource == resource })
 }
 
 // usesFormerProvider reports whether the configuration writes n's resource with another provider.
 func (e Evidence) usesFormerProvider(n KeyUsage) bool {
-	return e.config != nil && e.config.findRule(n.Resource).writer != n.ProviderName
+	return e.rules != nil && e.rules.findRule(n.Resource).writer != n.ProviderName
 }
 
 // exposedResidue returns the residual values that should use a current provider but do not.
@@ -286,8 +287,8 @@ func (e Evidence) exposedResidue() []ResidualValues {
 }
 
 func (e Evidence) isCurrentProvider(name string) bool {
-	if e.config != nil {
-		return slices.ContainsFunc(e.config.rules, func(r encryptionRule) bool { return r.writer == name })
+	if e.rules != nil {
+		return slices.ContainsFunc(e.rules, func(r encryptionRule) bool { return r.writer == name })
 	}
 	return slices.ContainsFunc(e.KeyUsage, func(n KeyUsage) bool { return n.ProviderName == name })
 }

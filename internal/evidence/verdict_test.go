@@ -1,18 +1,20 @@
 package evidence
 
 import (
-	"errors"
 	"fmt"
 	"strings"
 	"testing"
 
 	"github.com/baokms/baokms/api/report"
+	"github.com/baokms/baokms/internal/apiserver/encryptionconfig"
 	"github.com/baokms/baokms/internal/testutil/goldentest"
 )
 
 const (
-	kmsEntry      = `{kms: {apiVersion: v2, name: kms-a, endpoint: "unix:///a"}}`
-	identityEntry = `{identity: {}}`
+	kmsEntry = `{kms: {apiVersion: v2, name: kms-a, endpoint: "unix:///a"}}`
+	// The API server requires a different name in each rule.
+	secondKMSEntry = `{kms: {apiVersion: v2, name: kms-a-2, endpoint: "unix:///a"}}`
+	identityEntry  = `{identity: {}}`
 )
 
 func configRule(resources string, providers ...string) string {
@@ -27,7 +29,7 @@ var secretsRule = configRule("secrets", kmsEntry, identityEntry)
 
 // summarizeVerdict verifies e and returns the result, followed by the checks that did not pass.
 func summarizeVerdict(e Evidence, rules string, ignored ...string) string {
-	e.Verify(must(ParseEncryptionConfig(configFile(rules))), ignored)
+	e.Verify(must(encryptionconfig.Parse(configFile(rules))), ignored)
 	summary := string(e.Verdict.Result)
 	for _, check := range e.Verdict.Checks {
 		if check.Result != report.Pass {
@@ -39,7 +41,7 @@ func summarizeVerdict(e Evidence, rules string, ignored ...string) string {
 
 func TestVerdict(t *testing.T) {
 	encrypted, plain := encryptedValue("kms-a", 1, 9), []byte("k8s\x00x")
-	cover := func(resources string) string { return secretsRule + configRule(resources, kmsEntry) }
+	cover := func(resources string) string { return secretsRule + configRule(resources, secondKMSEntry) }
 	for name, c := range map[string]struct {
 		rules, key string
 		value      []byte
@@ -105,7 +107,7 @@ func TestVerdictRequiresCoveredObject(t *testing.T) {
 
 func TestNoRewriteIsSuggestedWhileIdentityIsFirst(t *testing.T) {
 	e := Evidence{KeyUsage: []KeyUsage{keyUsage("kms-a", 1, "secrets", 1, 0)}}
-	e.Verify(must(ParseEncryptionConfig(configFile(configRule("secrets", identityEntry, kmsEntry)))), nil)
+	e.Verify(must(encryptionconfig.Parse(configFile(configRule("secrets", identityEntry, kmsEntry)))), nil)
 	if resources := e.resourcesToRewrite(); len(resources) > 0 {
 		t.Errorf("a rewrite of %v would decrypt the objects", resources)
 	}
@@ -125,28 +127,15 @@ func TestVerdictText(t *testing.T) {
 		},
 	}
 	goldentest.Check(t, "testdata/verdict-none.txt", e.Text())
-	e.Verify(must(ParseEncryptionConfig(configFile(configRule("secrets, events", kmsEntry)))), []string{CheckFragments})
+	e.Verify(must(encryptionconfig.Parse(configFile(configRule("secrets, events", kmsEntry)))), []string{CheckFragments})
 	goldentest.Check(t, "testdata/verdict-residue.txt", e.Text())
-}
-
-func TestParseEncryptionConfigRejectsInvalidFiles(t *testing.T) {
-	for rules, want := range map[string]error{
-		"":                    errInvalidConfig,
-		configRule("secrets"): errInvalidConfig,
-		configRule("secrets", "{aescbc: {keys: [{canary}]}}"): errInvalidConfig,
-		configRule("'*.'", kmsEntry) + secretsRule:            errMaskedRule,
-	} {
-		if _, err := ParseEncryptionConfig(configFile(rules)); !errors.Is(err, want) || strings.Contains(err.Error(), "canary") {
-			t.Errorf("%q: error = %v, want %v", rules, err, want)
-		}
-	}
 }
 
 // FuzzEncryptionConfig checks that no configuration yields a positive verdict for plaintext.
 func FuzzEncryptionConfig(f *testing.F) {
-	f.Add(configFile(secretsRule+configRule("'*.*'", kmsEntry)), "example.org/things")
+	f.Add(configFile(secretsRule+configRule("'*.*'", secondKMSEntry)), "example.org/things")
 	f.Fuzz(func(t *testing.T, content []byte, resource string) {
-		config, err := ParseEncryptionConfig(content)
+		config, err := encryptionconfig.Parse(content)
 		if err != nil {
 			return
 		}

@@ -16,6 +16,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/baokms/baokms/api/report"
+	"github.com/baokms/baokms/internal/apiserver/encryptionconfig"
 	"github.com/baokms/baokms/internal/evidence"
 )
 
@@ -61,7 +62,7 @@ func (c *etcdClient) readStatus(ctx context.Context, endpoint string) (*clientv3
 
 // scanMember returns the evidence of one member, with a verdict for config. The verdict ignores
 // fragments, which every active etcd has.
-func (c *etcdClient) scanMember(ctx context.Context, endpoint string, config *evidence.EncryptionConfig) (evidence.Evidence, error) {
+func (c *etcdClient) scanMember(ctx context.Context, endpoint string, config *encryptionconfig.Config) (evidence.Evidence, error) {
 	status, err := c.readStatus(ctx, endpoint)
 	if err != nil {
 		return evidence.Evidence{}, err

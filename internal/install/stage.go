@@ -6,9 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	apiserverv1 "k8s.io/apiserver/pkg/apis/apiserver/v1"
-	"sigs.k8s.io/yaml"
-
+	"github.com/baokms/baokms/internal/apiserver/encryptionconfig"
 	"github.com/baokms/baokms/internal/bundle"
 	"github.com/baokms/baokms/internal/evidence"
 )
@@ -40,7 +38,7 @@ var stageFiles = map[Stage]string{StageDecrypt: bundle.PrepareFile, StageEncrypt
 type spec struct {
 	*bundle.Bundle
 	settings    settings
-	finalConfig *evidence.EncryptionConfig
+	finalConfig *encryptionconfig.Config
 	// providerNames holds this provider's name in each resource group.
 	providerNames          []string
 	socketPath, configPath string // configPath is that of the EncryptionConfiguration
@@ -52,17 +50,16 @@ func newSpec(b *bundle.Bundle) (*spec, error) {
 		return nil, refuse("the bundle is for %s, but install supports only kubeadm; follow that platform's guide in docs/install", b.Platform)
 	}
 	s := &spec{Bundle: b, configPath: final.Target}
-	var config apiserverv1.EncryptionConfiguration
 	var settingsErr, configErr error
 	s.settings, settingsErr = parseSettings(kubeadmFile.Content)
-	s.finalConfig, configErr = evidence.ParseEncryptionConfig(final.Content)
-	if err := errors.Join(settingsErr, configErr, yaml.Unmarshal(final.Content, &config)); err != nil {
+	s.finalConfig, configErr = encryptionconfig.Parse(final.Content)
+	if err := errors.Join(settingsErr, configErr); err != nil {
 		return nil, fmt.Errorf("%w: %w", bundle.ErrInvalid, err)
 	}
-	for _, group := range config.Resources {
-		if kms := group.Providers[0].KMS; kms != nil {
-			s.providerNames = append(s.providerNames, kms.Name)
-			s.socketPath = strings.TrimPrefix(kms.Endpoint, "unix://")
+	for _, rule := range s.finalConfig.Rules {
+		if writer := rule.Providers[0]; writer.IsKMS() {
+			s.providerNames = append(s.providerNames, writer.Name)
+			s.socketPath = writer.SocketPath
 		}
 	}
 	hasSystemFiles := b.File(bundle.SysusersFile) != nil && b.File(bundle.TmpfilesFile) != nil
@@ -137,7 +134,8 @@ func (s *spec) countUnreadable(scan evidence.Evidence, stage Stage) map[string]i
 func (s *spec) checkEtcdOverrides(overrides string) error {
 	for override := range strings.SplitSeq(overrides, ",") {
 		path, _, _ := strings.Cut(override, "#")
-		if group, resource, ok := strings.Cut(path, "/"); ok && s.finalConfig.Covers(group, resource) {
+		group, resource, ok := strings.Cut(path, "/")
+		if ok && s.finalConfig.Covers(encryptionconfig.Resource{Group: group, Name: resource}) {
 			return refuse("--etcd-servers-overrides stores %s in a separate etcd, which install cannot verify; follow %s", resource, manualGuide)
 		}
 	}

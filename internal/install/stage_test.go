@@ -22,6 +22,7 @@ func newTestSpec(t *testing.T) *spec {
 		{Name: bundle.PrepareFile, Content: []byte("prepare")},
 		{Name: bundle.EncryptFile, Content: []byte("encrypt")},
 		{Name: bundle.FinalFile, Content: []byte(`
+apiVersion: apiserver.config.k8s.io/v1
 kind: EncryptionConfiguration
 resources:
 - {resources: [events], providers: [identity: {}]}

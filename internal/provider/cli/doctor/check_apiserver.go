@@ -73,7 +73,7 @@ func checkAPIServerWrites(ctx context.Context, e *checkEnv) report.Check {
 func (e *checkEnv) diagnoseWrites(ctx context.Context, snapshot *metrics.Snapshot) report.Check {
 	apiServer := snapshot.Facts()
 	// Counters survive a reload. Only the loaded file shows whether plaintext writes have ended.
-	isFileLoaded := e.encryption != nil && e.encryption.hash == snapshot.ConfigurationHash
+	isFileLoaded := e.encryption != nil && e.encryption.Hash() == snapshot.ConfigurationHash
 	if isFileLoaded {
 		if checkEncryptionIdentity(ctx, e).Reason == reasonIdentityFirst {
 			apiServer.PlaintextResources = append(apiServer.PlaintextResources, apiServer.UndatedPlaintextResources...)

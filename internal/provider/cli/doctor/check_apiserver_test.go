@@ -39,8 +39,8 @@ func TestAPIServerUsage(t *testing.T) {
 func TestAPIServerWrites(t *testing.T) {
 	const (
 		keyID         = "a key"
-		kmsFirst      = "resources: [{resources: [secrets], providers: [kms: {}, identity: {}]}]"
-		identityFirst = "resources: [{resources: [secrets], providers: [identity: {}, kms: {}]}]"
+		kmsFirst      = encryptionHeader + "- {resources: [secrets], providers: [" + kmsEntry + ", identity: {}]}"
+		identityFirst = encryptionHeader + "- {resources: [secrets], providers: [identity: {}, " + kmsEntry + "]}"
 
 		started   = "process_start_time_seconds 1\n"
 		reloaded  = `apiserver_encryption_config_controller_automatic_reload_last_timestamp_seconds{status="success"} 5` + "\n"

@@ -2,19 +2,15 @@ package doctor
 
 import (
 	"context"
-	"crypto/sha256"
 	"errors"
-	"fmt"
 	"io"
 	"io/fs"
-	"net/url"
 	"os"
 	"slices"
 	"strings"
 
-	"go.yaml.in/yaml/v3"
-
 	"github.com/baokms/baokms/api/report"
+	"github.com/baokms/baokms/internal/apiserver/encryptionconfig"
 )
 
 // Reason codes of the EncryptionConfiguration checks.
@@ -31,49 +27,10 @@ const (
 	reasonIdentityLast         = "identity_fallback"
 )
 
-// encryptionConfig is the subset of the EncryptionConfiguration that the checks need. Full
-// validation is left to kube-apiserver, which rejects an invalid file.
-type encryptionConfig struct {
-	Resources []struct {
-		Resources []string             `yaml:"resources"`
-		Providers []encryptionProvider `yaml:"providers"`
-	} `yaml:"resources"`
-	// hash is the file's digest, in the format of the API server's metrics.
-	hash string
-}
-
-// encryptionProvider is one provider entry. Both fields are nil for other provider types.
-type encryptionProvider struct {
-	KMS *struct {
-		APIVersion string `yaml:"apiVersion"`
-		Name       string `yaml:"name"`
-		Endpoint   string `yaml:"endpoint"`
-	} `yaml:"kms"`
-	Identity *struct{} `yaml:"identity"`
-}
-
-// providersFor returns the providers that the API server tries for a resource, in order. It
-// concatenates the provider lists of the most specific matching entries.
-func (c *encryptionConfig) providersFor(resource string) []encryptionProvider {
-	_, group, _ := strings.Cut(resource, ".")
-	for _, name := range []string{resource, "*." + group, "*.*"} {
-		var all []encryptionProvider
-		for _, g := range c.Resources {
-			if slices.Contains(g.Resources, name) {
-				all = append(all, g.Providers...)
-			}
-		}
-		if all != nil {
-			return all
-		}
-	}
-	return nil
-}
-
 // readEncryptionConfig reads the file at path, or standard input if path is "-". Standard input
 // lets a root shell pass a root-only file to an unprivileged command. On failure it returns nil and
 // a failed check.
-func readEncryptionConfig(path string) (*encryptionConfig, report.Check) {
+func readEncryptionConfig(path string) (*encryptionconfig.Config, report.Check) {
 	in, err := openInput(path)
 	if err != nil {
 		return nil, diagnoseEncryptionConfigError(err)
@@ -83,11 +40,9 @@ func readEncryptionConfig(path string) (*encryptionConfig, report.Check) {
 	if err != nil {
 		return nil, diagnoseEncryptionConfigError(err)
 	}
-	c := &encryptionConfig{hash: fmt.Sprintf("sha256:%x", sha256.Sum256(data))}
-	if yaml.Unmarshal(data, c) != nil || len(c.Resources) == 0 { // Omit the error, which may quote an encryption key.
-		return nil, newFailure(reasonEncryptionInvalid, "the file is not a valid EncryptionConfiguration",
-			"pass the path from kube-apiserver's --encryption-provider-config flag; if this is that "+
-				"file, see the kube-apiserver log for the invalid line")
+	c, err := encryptionconfig.Parse(data)
+	if invalid, ok := errors.AsType[*encryptionconfig.Error](err); ok {
+		return nil, newFailure(reasonEncryptionInvalid, "kube-apiserver rejects this EncryptionConfiguration: "+invalid.Cause(), invalid.Fix)
 	}
 	return c, report.Check{}
 }
@@ -128,14 +83,11 @@ func checkEncryptionProvider(_ context.Context, e *checkEnv) report.Check {
 	}
 	e.encryption = c
 	socket, name := e.config.Server.SocketPath, e.config.Transit.KeyIDScope.ProviderName
-	isThisProvider := func(p encryptionProvider) bool { return p.KMS != nil && isEndpointForSocket(p.KMS.Endpoint, socket) }
-	var all []encryptionProvider
-	for _, g := range c.Resources {
-		all = append(all, g.Providers...)
-	}
+	isThisProvider := func(p encryptionconfig.Provider) bool { return p.IsKMS() && isSameSocket(p.SocketPath, socket) }
+	all := c.Providers()
 	i := slices.IndexFunc(all, isThisProvider)
 	if i < 0 {
-		if slices.ContainsFunc(all, func(p encryptionProvider) bool { return p.KMS != nil && p.KMS.Name == name }) {
+		if slices.ContainsFunc(all, func(p encryptionconfig.Provider) bool { return p.IsKMS() && p.Name == name }) {
 			return newFailure(reasonEndpointDiffers, "the kms entry with this provider's name has a different endpoint",
 				"set its endpoint to unix:// followed by the exact value of server.socketPath")
 		}
@@ -143,35 +95,32 @@ func checkEncryptionProvider(_ context.Context, e *checkEnv) report.Check {
 			"run 'bao-kms-provider init' with this file as --migrate-from to generate the sequence of "+
 				"files that adds this provider")
 	}
-	forSecrets := c.providersFor("secrets")
+	forSecrets := c.ProvidersFor(encryptionconfig.Resource{Name: "secrets"})
 	switch first := slices.IndexFunc(forSecrets, isThisProvider); {
-	case all[i].KMS.APIVersion != kmsVersion:
+	case all[i].Type != encryptionconfig.KMSv2:
 		return newFailure(reasonKMSv1, "the kms entry for this provider does not use apiVersion v2, the only supported version",
 			"set apiVersion: v2 in the entry")
-	case all[i].KMS.Name != name:
+	case all[i].Name != name:
 		return newWarning(reasonNameDiffers, "the name of the kms entry for this provider differs from transit.keyIdScope.providerName",
 			"use the same name on every node, and never change it while objects written under that name exist")
 	case first < 0:
 		return newWarning(reasonSecretsNotCovered, "this provider is not used for secrets",
 			"add secrets to the resources list for this provider")
-	case first > 0 && forSecrets[0].Identity == nil: // encryptionconfig.identity reports a leading identity provider.
+	case first > 0 && !isIdentity(forSecrets[0]): // encryptionconfig.identity reports a leading identity provider.
 		return newWarning(reasonNotFirst, "another provider is listed first, so this provider only decrypts secrets",
 			"once every API server uses this file, list this provider first on every node, then rewrite the objects")
 	}
 	return newPass("the file lists this provider for secrets")
 }
 
-// isEndpointForSocket reports whether endpoint refers to the socket at path, directly or through a
-// link.
-func isEndpointForSocket(endpoint, path string) bool {
-	u, err := url.Parse(endpoint)
-	if err != nil || u.Scheme != "unix" {
-		return false
-	}
-	endpointInfo, _ := os.Stat(u.Path)
-	socketInfo, _ := os.Stat(path)
-	return u.Path == path || os.SameFile(endpointInfo, socketInfo)
+// isSameSocket reports whether two paths refer to the same socket, directly or through a link.
+func isSameSocket(a, b string) bool {
+	infoA, _ := os.Stat(a)
+	infoB, _ := os.Stat(b)
+	return a == b || os.SameFile(infoA, infoB)
 }
+
+func isIdentity(p encryptionconfig.Provider) bool { return p.Type == encryptionconfig.Identity }
 
 // checkEncryptionIdentity reports resources that may be stored unencrypted in etcd. A resource
 // whose only provider is identity is considered intentionally unencrypted, except for Secrets.
@@ -183,14 +132,14 @@ func checkEncryptionIdentity(_ context.Context, e *checkEnv) report.Check {
 		return newSkipBlockedBy(encryptionKMS)
 	}
 	resources := []string{"secrets"}
-	for _, g := range e.encryption.Resources {
-		resources = append(resources, g.Resources...)
+	for _, rule := range e.encryption.Rules {
+		resources = append(resources, rule.Resources...)
 	}
 	slices.Sort(resources)
 	var first, fallback []string
 	for _, r := range slices.Compact(resources) {
-		list := e.encryption.providersFor(r)
-		switch index := slices.IndexFunc(list, func(p encryptionProvider) bool { return p.Identity != nil }); {
+		list := e.encryption.ProvidersFor(encryptionconfig.ParseResource(r))
+		switch index := slices.IndexFunc(list, isIdentity); {
 		case index > 0:
 			fallback = append(fallback, r)
 		case index == 0 && (len(list) > 1 || r == "secrets"):

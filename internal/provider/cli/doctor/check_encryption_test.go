@@ -13,11 +13,13 @@ const (
 	testSocket = "/run/openbao-kms-nowhere/kms.sock"
 	testName   = "openbao-kms-workload-a"
 	// testSecret is another provider's encryption key. It must never appear in a result.
-	testSecret    = "c2VjcmV0IGlzIHNlY3VyZSwgb3IgaXMgaXQ/Cg=="
+	testSecret    = "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY="
 	aescbcEntry   = "aescbc: {keys: [{name: k, secret: " + testSecret + "}]}"
 	kmsEntry      = "kms: {apiVersion: v2, name: " + testName + ", endpoint: 'unix://" + testSocket + "', timeout: 3s}"
 	otherKMSEntry = "kms: {apiVersion: v2, name: elsewhere, endpoint: 'unix:///run/elsewhere/plugin.sock'}"
 	identityEntry = "identity: {}"
+
+	encryptionHeader = "apiVersion: apiserver.config.k8s.io/v1\nkind: EncryptionConfiguration\nresources:\n"
 )
 
 // resourceEntry returns one element of the resources list as YAML.
@@ -29,7 +31,7 @@ func resourceEntry(resources string, providers ...string) string {
 func newEncryptionEnv(t *testing.T, entries ...string) *checkEnv {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "encryption.yaml")
-	document := "apiVersion: apiserver.config.k8s.io/v1\nkind: EncryptionConfiguration\nresources:\n" + strings.Join(entries, "")
+	document := encryptionHeader + strings.Join(entries, "")
 	if err := os.WriteFile(path, []byte(document), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -56,6 +58,7 @@ func TestEncryptionConfigurations(t *testing.T) {
 		{"all core resources", []string{resourceEntry("'*.'", kmsEntry)}, passing, passing},
 		{"intentionally unencrypted resource",
 			[]string{resourceEntry("events", identityEntry), resourceEntry("secrets", kmsEntry)}, passing, passing},
+		{"explicit core group", []string{resourceEntry("secrets.", kmsEntry)}, passing, passing},
 		{"secrets not covered", []string{resourceEntry("configmaps", kmsEntry)}, wantWarn("secrets_not_covered"), passing},
 		{"secrets excluded from the wildcard", []string{resourceEntry("secrets", identityEntry), resourceEntry("'*.*'", kmsEntry)},
 			wantWarn("secrets_not_covered"), wantFail("identity_first", "secrets")},
@@ -64,7 +67,8 @@ func TestEncryptionConfigurations(t *testing.T) {
 		{"another provider listed last", []string{resourceEntry("secrets", kmsEntry, otherKMSEntry)}, passing, passing},
 		{"another provider listed first", []string{resourceEntry("secrets", otherKMSEntry, kmsEntry)},
 			wantWarn("provider_not_first"), passing},
-		{"YAML alias", []string{resourceEntry("secrets", "&ours {"+kmsEntry+"}"), resourceEntry("configmaps", "*ours")}, passing, passing},
+		{"YAML alias", []string{resourceEntry("configmaps", "&old {"+aescbcEntry+"}"), resourceEntry("secrets", kmsEntry, "*old")},
+			passing, passing},
 
 		{"no kms", []string{resourceEntry("secrets", aescbcEntry, identityEntry)},
 			wantFail("provider_missing"), wantWarn("identity_fallback")},
@@ -88,6 +92,29 @@ func TestEncryptionConfigurations(t *testing.T) {
 	}
 }
 
+// Each file differs in one place from a healthy one, and prevents kube-apiserver from starting.
+func TestEncryptionConfigRejectedByAPIServer(t *testing.T) {
+	healthy := resourceEntry("events", identityEntry) + resourceEntry("configmaps", otherKMSEntry) + resourceEntry("'*.*'", kmsEntry, aescbcEntry)
+	e := newEncryptionEnv(t, healthy)
+	passing.assert(t, encryptionKMS, checkEncryptionProvider(t.Context(), e))
+	passing.assert(t, encryptionIdentity, checkEncryptionIdentity(t.Context(), e))
+
+	edit := func(from, to string) string { return strings.Replace(healthy, from, to, 1) }
+	for name, c := range map[string]struct{ entries, location string }{
+		"repeated KMS v2 name": {edit("name: elsewhere", "name: "+testName), "line 12: resources[2].providers[0].kms.name "},
+		"events after *.*":     {edit("events", "pods") + resourceEntry("events", identityEntry), "line 14: resources[3].resources[0] "},
+		"ConfigMaps":           {edit("configmaps", "ConfigMaps"), "line 7: resources[1].resources "},
+		"cachesize with v2":    {edit("timeout: 3s", "cachesize: 1000"), "line 12: resources[2].providers[0].kms.cachesize "},
+		"timeout without unit": {edit("timeout: 3s", "timeout: 3"), "line 12: resources[2].providers[0].kms.timeout "},
+		"misspelled field":     {edit("timeout", "timeuot"), "line 12: resources[2].providers[0].kms "},
+	} {
+		t.Run(name, func(t *testing.T) {
+			e := newEncryptionEnv(t, c.entries)
+			wantFail("encryption_config_invalid", c.location).assert(t, encryptionKMS, checkEncryptionProvider(t.Context(), e))
+		})
+	}
+}
+
 func TestEndpointMatchesThroughSymlink(t *testing.T) {
 	dir := t.TempDir()
 	sock, link := filepath.Join(dir, "kms.sock"), filepath.Join(dir, "link")
@@ -97,8 +124,8 @@ func TestEndpointMatchesThroughSymlink(t *testing.T) {
 	if err := os.Symlink(dir, link); err != nil {
 		t.Fatal(err)
 	}
-	if !isEndpointForSocket("unix://"+link+"/kms.sock", sock) || isEndpointForSocket("unix://"+link, sock) {
-		t.Error("isEndpointForSocket must match the socket through the symlink, and must not match its directory")
+	if !isSameSocket(link+"/kms.sock", sock) || isSameSocket(link, sock) {
+		t.Error("isSameSocket must match the socket through the symlink, and must not match its directory")
 	}
 }
 

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/baokms/baokms/api/report"
+	"github.com/baokms/baokms/internal/apiserver/encryptionconfig"
 	"github.com/baokms/baokms/internal/policy"
 	"github.com/baokms/baokms/internal/provider/backend"
 	"github.com/baokms/baokms/internal/provider/cli/output"
@@ -93,7 +94,7 @@ type checkEnv struct {
 	// that a save is in progress or was interrupted.
 	interrupted bool
 
-	encryption *encryptionConfig // set by encryptionconfig.provider; nil if the file is unreadable
+	encryption *encryptionconfig.Config // set by encryptionconfig.provider; nil if the file is unreadable
 
 	running *providerStatus // set by socket.kms; nil if Status failed
 }

@@ -1,7 +1,6 @@
 package setup
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -13,6 +12,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/baokms/baokms/internal/apiserver/encryptionconfig"
 	"github.com/baokms/baokms/internal/provider/config"
 )
 
@@ -27,37 +27,18 @@ type resourceGroup struct {
 	OtherProviders string
 }
 
-// encryptionConfig is the API server's existing EncryptionConfiguration.
-type encryptionConfig struct {
-	APIVersion string `yaml:"apiVersion"`
-	Kind       string `yaml:"kind"`
-	Resources  []struct {
-		Resources []string   `yaml:"resources"`
-		Providers []provider `yaml:"providers"`
-	} `yaml:"resources"`
-}
-
-// provider is a provider entry in the existing EncryptionConfiguration.
-type provider struct {
-	KMS      *struct{ Name, Endpoint string }
-	Identity *struct{}
-	// rawYAML is the complete entry, for resourceGroup.OtherProviders. It preserves the original
-	// scalars, so that a key named 2026-01-01 is not converted to a timestamp.
-	rawYAML string
-}
-
-// UnmarshalYAML implements yaml.Unmarshaler.
-func (p *provider) UnmarshalYAML(n *yaml.Node) error {
-	if err := n.Decode(new(any)); err != nil { // rejects recursive aliases
-		return err
+// formatProviders returns providers as indented YAML. It preserves the original scalars, so that a
+// key named 2026-01-01 is not converted to a timestamp.
+func formatProviders(providers []encryptionconfig.Provider) (string, error) {
+	var result string
+	for _, provider := range providers {
+		text, err := yaml.Marshal([]*yaml.Node{expandAliases(provider.Source())})
+		if err != nil {
+			return "", err
+		}
+		result += strings.ReplaceAll("\n"+strings.TrimSpace(string(text)), "\n", "\n      ")
 	}
-	text, err := yaml.Marshal([]*yaml.Node{expandAliases(n)})
-	if err != nil {
-		return err
-	}
-	p.rawYAML = strings.ReplaceAll("\n"+strings.TrimSpace(string(text)), "\n", "\n      ")
-	type fields provider
-	return n.Decode((*fields)(p))
+	return result, nil
 }
 
 // expandAliases returns a copy of n with aliases resolved, because a generated file may omit their
@@ -93,58 +74,48 @@ func readMigrationSource(path string) (s migrationSource) {
 		s.fix = encryptionPathFix
 		return s
 	}
-	s.config, s.problem, s.fix = parseEncryptionConfig(s.content)
+	parsed, err := encryptionconfig.Parse(s.content)
+	if invalid, ok := errors.AsType[*encryptionconfig.Error](err); ok {
+		s.problem, s.fix = "kube-apiserver rejects: "+invalid.Cause(), invalid.Fix
+		return s
+	}
+	s.config = *parsed
+	s.problem, s.fix = checkMigratable(parsed)
 	return s
 }
 
-// parseEncryptionConfig validates the existing file. On failure, it returns the problem and its
-// remedy.
-func parseEncryptionConfig(raw []byte) (c encryptionConfig, text, fix string) {
-	strict := yaml.NewDecoder(bytes.NewReader(raw))
-	strict.KnownFields(true) // unknown fields would be silently dropped
-	// The API server also accepts the legacy kind EncryptionConfig, which Talos uses.
-	if strict.Decode(&c) != nil || c.Kind != "EncryptionConfiguration" && c.Kind != "EncryptionConfig" {
-		return c, "is not a valid EncryptionConfiguration", encryptionPathFix
+// checkMigratable returns the reason why this provider cannot be added to a valid file, and the
+// remedy. Both are empty if it can be added.
+func checkMigratable(c *encryptionconfig.Config) (text, fix string) {
+	if !c.SupportsReload() {
+		return "uses a KMS v1 provider in two groups, which the API server rejects with " +
+			"--encryption-provider-config-automatic-reload", "merge the groups"
 	}
-	var resources, names []string // seen so far
-	for _, g := range c.Resources {
-		for _, r := range g.Resources {
-			if slices.Contains(resources, r) {
-				return c, "lists a resource in two groups, which may conflict", "merge the groups, keeping the current first provider first"
+	listed := map[encryptionconfig.Resource]bool{}
+	for _, rule := range c.Rules {
+		for _, name := range rule.Resources {
+			resource := encryptionconfig.ParseResource(name)
+			if listed[resource] {
+				return "lists a resource in two groups, which may conflict", "merge the groups, keeping the current first provider first"
 			}
-			resources = append(resources, r)
-		}
-		for _, entry := range g.Providers {
-			if entry.KMS == nil {
-				continue
-			}
-			if slices.Contains(names, entry.KMS.Name) {
-				return c, "uses a KMS v1 provider in two groups, which the API server rejects with " +
-					"--encryption-provider-config-automatic-reload", "merge the groups"
-			}
-			names = append(names, entry.KMS.Name)
+			listed[resource] = true
 		}
 		switch {
-		case len(g.Providers) == 0:
-			return c, "is not a valid EncryptionConfiguration", encryptionPathFix
-		case len(g.Providers) > 1 && g.Providers[0].Identity != nil:
-			return c, "lists identity before another provider, which indicates an unfinished migration",
+		case len(rule.Providers) > 1 && rule.Providers[0].Type == encryptionconfig.Identity:
+			return "lists identity before another provider, which indicates an unfinished migration",
 				"finish enabling or disabling encryption on every API server, so that identity is the last or only provider"
-		case newestInstance(g.Providers) > newestInstance(g.Providers[:1]):
-			return c, "already includes this provider for decryption only, which indicates an unfinished migration",
+		case newestInstance(rule.Providers) > newestInstance(rule.Providers[:1]):
+			return "already includes this provider for decryption only, which indicates an unfinished migration",
 				"continue with the previously generated files"
 		}
 	}
-	return c, "", ""
+	return "", ""
 }
 
 // newestInstance returns the highest instance of this provider in the list, or 0 if there is none.
-func newestInstance(providers []provider) (newest config.Instance) {
-	for _, entry := range providers {
-		if entry.KMS == nil {
-			continue
-		}
-		if instance, ok := config.InstanceForSocket(entry.KMS.Endpoint); ok {
+func newestInstance(providers []encryptionconfig.Provider) (newest config.Instance) {
+	for _, provider := range providers {
+		if instance, ok := config.InstanceForSocket(provider.Endpoint); ok {
 			newest = max(newest, instance)
 		}
 	}
@@ -154,7 +125,7 @@ func newestInstance(providers []provider) (newest config.Instance) {
 // migrationSource is the --migrate-from file, or the problem with it.
 type migrationSource struct {
 	content      []byte
-	config       encryptionConfig
+	config       encryptionconfig.Config
 	problem, fix string
 }
 
@@ -172,9 +143,7 @@ func (o Options) withMigrationSource() Options {
 	if o.source.content == nil { // a pipe can be read only once
 		o.source = readMigrationSource(o.MigrateFrom)
 	}
-	for _, g := range o.source.config.Resources {
-		o.instance = max(o.instance, newestInstance(g.Providers)+1)
-	}
+	o.instance = max(o.instance, newestInstance(o.source.config.Providers())+1)
 	for field, defaultPath := range map[*string]string{
 		&o.CACertFile: caPath, &o.JWTFile: jwtPath, &o.CertFile: certPath, &o.CertKeyFile: keyPath, &o.SecretIDFile: secretPath,
 	} {
@@ -212,14 +181,14 @@ func (p flagProblems) migrateResourceGroups(o *Options) (groups []resourceGroup)
 		p.add("auth-role", "may be the role of the running provider, which would lose access to its key",
 			"omit the flag, or use a new name that ends in "+suffix)
 	}
-	c := o.source.config
 	encrypted := 0
-	for _, g := range c.Resources {
-		added := resourceGroup{Resources: g.Resources, SocketPath: o.instance.SocketPath()}
-		for _, entry := range g.Providers {
-			added.OtherProviders += entry.rawYAML
+	for _, rule := range o.source.config.Rules {
+		otherProviders, err := formatProviders(rule.Providers)
+		if err != nil { // Omit the error, which may quote a key.
+			p.add("migrate-from", "refers to a file whose providers cannot be copied", "remove YAML tags from a copy of the file")
 		}
-		if g.Providers[0].Identity == nil {
+		added := resourceGroup{Resources: rule.Resources, SocketPath: o.instance.SocketPath(), OtherProviders: otherProviders}
+		if rule.Providers[0].Type != encryptionconfig.Identity {
 			encrypted++
 			added.Name = o.ProviderName
 			if encrypted > 1 { // the API server requires unique KMS provider names
@@ -228,11 +197,9 @@ func (p flagProblems) migrateResourceGroups(o *Options) (groups []resourceGroup)
 		}
 		groups = append(groups, added)
 	}
-	for _, g := range c.Resources {
-		for _, entry := range g.Providers {
-			if entry.KMS != nil && slices.ContainsFunc(groups, func(g resourceGroup) bool { return g.Name == entry.KMS.Name }) {
-				p.add("provider-name", "conflicts with a KMS provider in the --migrate-from file", "use a different name")
-			}
+	for _, provider := range o.source.config.Providers() {
+		if provider.IsKMS() && slices.ContainsFunc(groups, func(g resourceGroup) bool { return g.Name == provider.Name }) {
+			p.add("provider-name", "conflicts with a KMS provider in the --migrate-from file", "use a different name")
 		}
 	}
 	if encrypted == 0 {

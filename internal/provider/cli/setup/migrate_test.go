@@ -11,6 +11,12 @@ import (
 	"github.com/baokms/baokms/internal/testutil/goldentest"
 )
 
+const (
+	encryptionHeader = "apiVersion: apiserver.config.k8s.io/v1\nkind: EncryptionConfiguration\nresources:\n"
+	// localKey is a valid AES key. It starts with the text that no problem may contain.
+	localKey = "CanaryCanaryCanaryCanaryCanary00"
+)
+
 // TestMigrate checks the files generated from an existing configuration. test/integration/setup
 // tests migration and rollback with a real API server.
 func TestMigrate(t *testing.T) {
@@ -35,12 +41,12 @@ func TestMigrateFromRKE2(t *testing.T) {
 	o.MigrateFrom = filepath.Join(t.TempDir(), "encryption-config.json")
 	if err := os.WriteFile(o.MigrateFrom,
 		[]byte(`{"kind":"EncryptionConfiguration","apiVersion":"apiserver.config.k8s.io/v1","resources":[{"resources":["secrets"],"providers":[`+
-			`{"aescbc":{"keys":[{"name":"aescbckey","secret":"ZmVk"}]}},{"identity":{}}]}]}`), 0o600); err != nil {
+			`{"aescbc":{"keys":[{"name":"aescbckey","secret":"`+localKey+`"}]}},{"identity":{}}]}]}`), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	dir, _ := mustInit(t, o)
 	const want = "\n          timeout: 3s\n" +
-		`      - {"aescbc": {"keys": [{"name": "aescbckey", "secret": "ZmVk"}]}}` + "\n" +
+		`      - {"aescbc": {"keys": [{"name": "aescbckey", "secret": "` + localKey + `"}]}}` + "\n" +
 		`      - {"identity": {}}` + "\n"
 	if got := readFile(t, filepath.Join(dir, bundle.EncryptFile)); !strings.HasSuffix(got, want) {
 		t.Errorf("got:\n%s\nwant suffix:%s", got, want)
@@ -50,7 +56,7 @@ func TestMigrateFromRKE2(t *testing.T) {
 // Each problem includes a remedy and never quotes the file.
 func TestMigrateRejectsInvalidFiles(t *testing.T) {
 	const (
-		key          = "{aescbc: {keys: [{name: Canary, secret: Canary}]}}"
+		key          = "{aescbc: {keys: [{name: Canary, secret: " + localKey + "}]}}"
 		thisProvider = "{kms: {apiVersion: v2, name: x, endpoint: 'unix:///run/openbao-kms/kms.sock'}}"
 		v1           = "{kms: {name: Canary, endpoint: 'unix:///run/other.sock'}}"
 	)
@@ -58,21 +64,25 @@ func TestMigrateRejectsInvalidFiles(t *testing.T) {
 		return "- {resources: [" + resources + "], providers: [" + providers + "]}\n"
 	}
 	for name, c := range map[string]struct{ flag, groups string }{
-		"invalid YAML":           {"migrate-from", "\tCanary"},
-		"unknown field":          {"migrate-from", "- {resources: [a], providers: [" + key + "], Canary: 1}\n"},
-		"recursive alias":        {"migrate-from", group("a", "&a {aescbc: *a}")},
-		"no providers":           {"migrate-from", group("a", "")},
-		"no resources":           {"migrate-from", ""},
-		"identity only":          {"migrate-from", group("secrets", "{identity: {}}")},
-		"identity first":         {"migrate-from", group("secrets", "{identity: {}}, "+key)},
-		"already migrated":       {"migrate-from", group("a", key+", "+thisProvider)},
-		"provider name conflict": {"provider-name", group("a", strings.Replace(v1, "Canary", exampleOptions().ProviderName, 1))},
-		"resource in two groups": {"migrate-from", group("a, b", key) + group("b", v1)},
-		"KMS v1 in two groups":   {"migrate-from", group("a", v1) + group("b", v1)},
+		"invalid YAML":                {"migrate-from", "\tCanary"},
+		"unknown field":               {"migrate-from", "- {resources: [a], providers: [" + key + "], Canary: 1}\n"},
+		"recursive alias":             {"migrate-from", group("a", "&a {aescbc: *a}")},
+		"unknown field in kms":        {"migrate-from", group("a", strings.Replace(v1, "name:", "Canary: 1, name:", 1))},
+		"events after *.*":            {"migrate-from", group("'*.*'", key) + group("events", "{identity: {}}")},
+		"capital letters":             {"migrate-from", group("Canary", key)},
+		"two spellings of a resource": {"migrate-from", group("a", key) + group("a.", v1)},
+		"no providers":                {"migrate-from", group("a", "")},
+		"no resources":                {"migrate-from", ""},
+		"identity only":               {"migrate-from", group("secrets", "{identity: {}}")},
+		"identity first":              {"migrate-from", group("secrets", "{identity: {}}, "+key)},
+		"already migrated":            {"migrate-from", group("a", key+", "+thisProvider)},
+		"provider name conflict":      {"provider-name", group("a", strings.Replace(v1, "Canary", exampleOptions().ProviderName, 1))},
+		"resource in two groups":      {"migrate-from", group("a, b", key) + group("b", v1)},
+		"KMS v1 in two groups":        {"migrate-from", group("a", v1) + group("b", v1)},
 	} {
 		o := exampleOptions()
 		o.MigrateFrom = filepath.Join(t.TempDir(), "in-use.yaml")
-		if err := os.WriteFile(o.MigrateFrom, []byte("kind: EncryptionConfiguration\nresources:\n"+c.groups), 0o600); err != nil {
+		if err := os.WriteFile(o.MigrateFrom, []byte(encryptionHeader+c.groups), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		byFlag := requireFlagProblems(t, o)
@@ -96,7 +106,7 @@ func TestMigrateRejectsInvalidFiles(t *testing.T) {
 func forNextKey(t *testing.T, o Options, from config.Instance) Options {
 	t.Helper()
 	o.MigrateFrom = filepath.Join(t.TempDir(), "in-use.yaml")
-	current := "kind: EncryptionConfiguration\nresources:\n- resources: [secrets]\n" +
+	current := encryptionHeader + "- resources: [secrets]\n" +
 		"  providers: [{kms: {apiVersion: v2, name: old, endpoint: 'unix://" + from.SocketPath() + "'}}]\n"
 	if err := os.WriteFile(o.MigrateFrom, []byte(current), 0o600); err != nil {
 		t.Fatal(err)

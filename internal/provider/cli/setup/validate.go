@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/baokms/baokms/internal/apiserver/encryptionconfig"
 	"github.com/baokms/baokms/internal/provider/config"
 )
 
@@ -283,8 +284,8 @@ func (p flagProblems) checkImage(v string) {
 // buildResourceGroups returns the resource groups of the generated EncryptionConfigurations and
 // reports values that the API server would reject.
 func (p flagProblems) buildResourceGroups(o *Options) []resourceGroup {
-	if strings.Contains(o.ProviderName, ":") {
-		p.add("provider-name", "contains a colon, which the API server rejects", "remove the colon")
+	if problem := encryptionconfig.CheckKMSName(o.ProviderName); problem != nil {
+		p.add("provider-name", problem.Text, problem.Fix)
 	}
 	if o.MigrateFrom != "" {
 		return p.migrateResourceGroups(o)
@@ -297,35 +298,16 @@ func (p flagProblems) buildResourceGroups(o *Options) []resourceGroup {
 
 var resourceSyntax = regexp.MustCompile(`^(\*|[a-z][a-z0-9-]*)(\.[a-z0-9.-]*|\.\*)?$`)
 
-// nonRESTResources are stored in etcd but have no REST API, so they cannot be encrypted.
-var nonRESTResources = []string{"apiserveripinfo", "serviceipallocations", "servicenodeportallocations"}
-
-// checkResources reports resource lists that would prevent the API server from starting, as far as
-// this can be determined without a cluster.
+// checkResources reports resource lists that would prevent the API server from starting, and names
+// that it would accept although no resource can have them.
 func (p flagProblems) checkResources(list []string) {
-	add := func(text, fix string) { p.add("resources", text, fix) }
-	if len(list) == 0 {
-		add("is empty", "list the resources to encrypt, for example secrets")
+	for _, name := range list {
+		if !resourceSyntax.MatchString(name) {
+			p.add("resources", "contains an invalid resource name",
+				"use lowercase plural names with the API group, if any: secrets, deployments.apps")
+		}
 	}
-	for i, r := range list {
-		name, group, _ := strings.Cut(r, ".")
-		switch {
-		case !resourceSyntax.MatchString(r):
-			add("contains an invalid resource name", "use lowercase plural names with the API group, if any: secrets, deployments.apps")
-		case r == "*":
-			add("contains a bare *", "use *. for the core group, or *.* for all resources")
-		case group == "*" && name != "*":
-			add("combines a resource name with a wildcard group", "specify the API group")
-		case group == "events.k8s.io", group == "extensions", slices.Contains(nonRESTResources, r):
-			add("contains a resource that the API server rejects",
-				"replace events.k8s.io entries with events and extensions with the current group; remove resources without a REST API")
-		}
-		for _, other := range list[:i] {
-			otherName, otherGroup, _ := strings.Cut(other, ".")
-			same := group == otherGroup && (name == otherName || name == "*" || otherName == "*")
-			if same || group == "*" || otherGroup == "*" {
-				add("contains overlapping entries", "remove the redundant entry")
-			}
-		}
+	if problem := encryptionconfig.CheckResources(list); problem != nil {
+		p.add("resources", problem.Text, problem.Fix)
 	}
 }
