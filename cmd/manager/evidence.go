@@ -30,10 +30,10 @@ that is unknown. Without the flag, exit code 0 says nothing about encryption.
 All objects are counted by default. If several clusters or applications share
 the etcd, select one API server with --etcd-prefix.
 
-With --provider-socket, a running provider decrypts each distinct seed, which
-verifies that a backup is decryptable. --transit-key only compares metadata:
-pass the output of 'bao read -format=json transit/keys/NAME' and, to compare key
-IDs, the provider's configuration. Both checks use exit codes 4 and 6.`,
+With --socket, a running provider decrypts each distinct seed, which verifies
+that a backup is decryptable. --key-metadata only compares metadata: pass the
+output of 'bao read -format=json transit/keys/NAME' and, to compare key IDs, the
+provider's configuration. Both checks use exit codes 4 and 6.`,
 		Example: `  bao-kms-manager evidence snapshot.db
 
   # Verify that a compressed backup contains no plaintext Secrets
@@ -49,8 +49,7 @@ IDs, the provider's configuration. Both checks use exit codes 4 and 6.`,
   bao-kms-manager evidence /var/lib/rancher/k3s/server/db/state.db
 
   # Verify that a backup can be decrypted
-  bao-kms-manager evidence snapshot.db \
-    --provider-socket /run/openbao-kms/kms.sock`,
+  bao-kms-manager evidence snapshot.db --socket /run/openbao-kms/kms.sock`,
 		Args: cobra.ExactArgs(1),
 	}
 	output := cli.AddOutputFlag(cmd)

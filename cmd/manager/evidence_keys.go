@@ -25,20 +25,20 @@ type keyCheckFlags struct {
 
 func addKeyCheckFlags(cmd *cobra.Command) *keyCheckFlags {
 	k := &keyCheckFlags{}
-	cmd.Flags().StringArrayVar(&k.sockets, "provider-socket", nil,
+	cmd.Flags().StringArrayVar(&k.sockets, "socket", nil,
 		"`path` of a provider's KMS socket, to verify the data by decryption; can be repeated")
-	cmd.Flags().StringArrayVar(&k.metadataFiles, "transit-key", nil,
-		"`path` of Transit key metadata to compare with the stored objects; can be repeated")
+	cmd.Flags().StringArrayVar(&k.metadataFiles, "key-metadata", nil,
+		"`file` with Transit key metadata to compare with the stored objects; can be repeated")
 	return k
 }
 
 // prepare validates the flags, and configures the scan to collect seeds if they are needed.
 func (k *keyCheckFlags) prepare(options *evidence.Options) (err error) {
 	if len(k.sockets) > 0 && len(k.metadataFiles) > 0 {
-		return cli.Exit(cli.ExitUsage, errors.New("--provider-socket and --transit-key are separate checks; specify one of them"))
+		return cli.Exit(cli.ExitUsage, errors.New("--socket and --key-metadata are separate checks; specify one of them"))
 	}
 	if k.metadata, err = evidence.ReadTransitKey(k.metadataFiles); err != nil {
-		return cli.Exit(cli.ExitUsage, fmt.Errorf("--transit-key: %w", err))
+		return cli.Exit(cli.ExitUsage, fmt.Errorf("--key-metadata: %w", err))
 	}
 	if len(k.sockets) > 0 {
 		k.seeds = evidence.NewSeeds(options.Names)

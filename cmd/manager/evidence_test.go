@@ -55,12 +55,12 @@ func TestEvidence(t *testing.T) {
 	if err := os.WriteFile(key, []byte(`{"data": {"latest_version": 1, "keys": {"1": 1}}}`), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if o := execute(t, nil, "evidence", file, "--transit-key", key); o.code != cli.ExitCheckFailed ||
+	if o := execute(t, nil, "evidence", file, "--key-metadata", key); o.code != cli.ExitCheckFailed ||
 		!strings.Contains(o.stdout, evidence.KeyMissing) || o.stderr != "" {
 		t.Errorf("outdated key: unexpected result %+v", o)
 	}
-	if o := execute(t, nil, "evidence", file, "--transit-key", file); o.code != cli.ExitUsage ||
-		!strings.Contains(o.stderr, "--transit-key: "+file) {
+	if o := execute(t, nil, "evidence", file, "--key-metadata", file); o.code != cli.ExitUsage ||
+		!strings.Contains(o.stderr, "--key-metadata: "+file) {
 		t.Errorf("invalid key file: unexpected result %+v", o)
 	}
 	if o := execute(t, nil, "evidence", key); o.code != cli.ExitRuntime || !strings.Contains(o.stderr, key+": ") ||

@@ -30,12 +30,12 @@ The exit code is 5 if the controller cannot start or loses its Lease.`,
   bao-kms-manager openbao
 
   # Watch two namespaces
-  bao-kms-manager openbao --namespace keys --namespace test-keys`,
+  bao-kms-manager openbao --watch-namespace keys --watch-namespace test-keys`,
 		Args: cobra.NoArgs,
 	}
 	flags := addProcessFlags(cmd, openbaocluster.LeaseName, openbaoNamespace, ":8085", ":8444")
-	namespaces := cmd.Flags().StringArray("namespace", nil, "`namespace` to watch; can be repeated (default the Lease's namespace)")
-	image := cmd.Flags().String("image", "",
+	namespaces := cmd.Flags().StringArray("watch-namespace", nil, "`namespace` to watch; can be repeated (default the Lease's namespace)")
+	image := cmd.Flags().String("manager-image", "",
 		"manager `image` for snapshot Jobs and for the sidecar of OpenBao before 2.7.0 (default this pod's image)")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		o, config, err := flags.buildOptions(a)

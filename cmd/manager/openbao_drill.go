@@ -23,17 +23,17 @@ with this executable. The controller runs this command in an init container
 (see spec.restoreDrills).
 
 It prints the outcome as JSON.`,
-		Example: `  bao-kms-manager openbao prepare-drill --dir /snapshots --work-dir /drill \
-    --cluster-id 0b0e7c52-6f1d-4a39-9c57-3d2a8e41f6b0`,
+		Example: `  bao-kms-manager openbao prepare-drill --store-dir /snapshots \
+    --work-dir /drill --openbao-cluster-id 0b0e7c52-6f1d-4a39-9c57-3d2a8e41f6b0`,
 		Args: cobra.NoArgs,
 	}
 	storeOptions := addStoreFlags(cmd)
-	clusterID := cmd.Flags().String("cluster-id", "", "`ID` of the cluster")
+	clusterID := cmd.Flags().String("openbao-cluster-id", "", "`ID` of the cluster")
 	owner := cmd.Flags().String("owner", "", "ignore backups whose owner is not this `ID`")
 	dir := cmd.Flags().String("work-dir", "", "empty working `directory`")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if *clusterID == "" || *dir == "" {
-			return cli.UsageError("--cluster-id and --work-dir are required")
+			return cli.UsageError("--openbao-cluster-id and --work-dir are required")
 		}
 		return a.runStoreJob(storeOptions, func(store snapshot.Store) (snapshot.Result, error) {
 			if err := drill.CopyExecutable(*dir); err != nil {

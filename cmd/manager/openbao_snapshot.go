@@ -31,19 +31,20 @@ spec.snapshots).
 It prints the outcome as JSON. The exit code is 0 if the snapshot was saved,
 even if the output reports an error about earlier snapshots.`,
 		Example: `  bao-kms-manager openbao snapshot --address https://bao.keys.svc:8200 \
-    --server-name bao.keys.svc --ca ca.crt --token token --dir /snapshots`,
+    --tls-server-name bao.keys.svc --ca ca.crt --token-file token \
+    --store-dir /snapshots`,
 		Args: cobra.NoArgs,
 	}
 	flags, o := cmd.Flags(), snapshot.Options{}
 	logs, storeOptions := addLoggingFlags(cmd), addStoreFlags(cmd)
 	addOpenBaoFlags(cmd, &o.Server, render.RoleSnapshot)
 	flags.StringVar(&o.Owner, "owner", "", "`ID` of the snapshot's owner; snapshots of other owners are never deleted")
-	flags.StringArrayVar(&o.KeyPaths, "key", nil, "API `path` of a Transit key whose versions are recorded; can be repeated")
+	flags.StringArrayVar(&o.KeyPaths, "transit-key-path", nil, "API `path` of a Transit key whose versions are recorded; can be repeated")
 	flags.IntVar(&o.Keep, "keep", 28, "number of recent snapshots to retain")
 	flags.DurationVar(&o.MinAge, "min-age", 7*24*time.Hour, "how long to retain every snapshot, regardless of --keep")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if o.Address == "" || o.CAFile == "" || o.TokenFile == "" || o.Keep < 1 {
-			return cli.UsageError("--address, --ca and --token are required, and --keep must be at least 1")
+			return cli.UsageError("--address, --ca and --token-file are required, and --keep must be at least 1")
 		}
 		ctx := logr.NewContextWithSlogLogger(cmd.Context(), logs.setUpLogger(os.Stderr))
 		return a.runStoreJob(storeOptions, func(store snapshot.Store) (snapshot.Result, error) {
@@ -88,8 +89,9 @@ the node.
 
 It prints the outcome as JSON.`,
 		Example: `  bao-kms-manager openbao restore --address https://bao.keys.svc:8200 \
-    --server-name bao.keys.svc --ca ca.crt --token token --dir /snapshots \
-    --cluster-id 0b0e7c52-6f1d-4a39-9c57-3d2a8e41f6b0`,
+    --tls-server-name bao.keys.svc --ca ca.crt --token-file token \
+    --store-dir /snapshots \
+    --openbao-cluster-id 0b0e7c52-6f1d-4a39-9c57-3d2a8e41f6b0`,
 		Args: cobra.NoArgs,
 	}
 	storeOptions, selection := addStoreFlags(cmd), addSelectionFlags(cmd)
@@ -97,7 +99,7 @@ It prints the outcome as JSON.`,
 	addOpenBaoFlags(cmd, &server, render.RoleRestore)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if server.Address == "" || server.CAFile == "" || server.TokenFile == "" || selection.ClusterID == "" {
-			return cli.UsageError("--address, --ca, --token and --cluster-id are required")
+			return cli.UsageError("--address, --ca, --token-file and --openbao-cluster-id are required")
 		}
 		return a.runStoreJob(storeOptions, func(store snapshot.Store) (snapshot.Result, error) {
 			return snapshot.Restore(cmd.Context(), store, *selection, server)
@@ -108,7 +110,7 @@ It prints the outcome as JSON.`,
 
 func addStoreFlags(cmd *cobra.Command) *snapshot.StoreOptions {
 	flags, o := cmd.Flags(), &snapshot.StoreOptions{}
-	flags.StringVar(&o.Dir, "dir", "", "`directory` that stores the snapshots")
+	flags.StringVar(&o.Dir, "store-dir", "", "`directory` that stores the snapshots")
 	flags.StringVar(&o.S3.Bucket, "s3-bucket", "", "`bucket` that stores the snapshots; credentials come from the AWS_ variables")
 	flags.StringVar(&o.S3.Endpoint, "s3-endpoint", "https://s3.amazonaws.com", "`URL` of the S3 API")
 	flags.StringVar(&o.S3.Prefix, "s3-prefix", "", "`folder` in the bucket")
@@ -120,16 +122,16 @@ func addStoreFlags(cmd *cobra.Command) *snapshot.StoreOptions {
 func addOpenBaoFlags(cmd *cobra.Command, server *snapshot.Server, role string) {
 	flags := cmd.Flags()
 	flags.StringVar(&server.Address, "address", "", "`URL` of any OpenBao node")
-	flags.StringVar(&server.ServerName, "server-name", "", "TLS server `name` in the nodes' certificates")
+	flags.StringVar(&server.ServerName, "tls-server-name", "", "TLS server `name` in the nodes' certificates")
 	flags.StringVar(&server.CAFile, "ca", "", "`path` of the CA certificate")
-	flags.StringVar(&server.TokenFile, "token", "", "`path` of a service account token")
-	flags.StringVar(&server.Mount, "mount", render.AuthMount, "mount `path` of the auth method")
-	flags.StringVar(&server.Role, "role", role, "auth `role`")
+	flags.StringVar(&server.TokenFile, "token-file", "", "`path` of a service account token")
+	flags.StringVar(&server.Mount, "auth-mount", "auth/"+render.AuthMount, "mount `path` of the auth method, including auth/")
+	flags.StringVar(&server.Role, "auth-role", role, "auth `role`")
 }
 
 func addSelectionFlags(cmd *cobra.Command) *snapshot.Selection {
 	flags, s := cmd.Flags(), &snapshot.Selection{}
-	flags.StringVar(&s.ClusterID, "cluster-id", "", "`ID` of the cluster to restore")
+	flags.StringVar(&s.ClusterID, "openbao-cluster-id", "", "`ID` of the cluster to restore")
 	flags.StringVar(&s.Snapshot, "snapshot", "", "`file` in that cluster's folder (default the newest)")
 	flags.StringVar(&s.IgnoreUpTo, "ignore-up-to", "", "`name` of the newest backup, to confirm that it is not restored")
 	flags.StringVar(&s.Version, "openbao-version", "", "OpenBao `version` of the new cluster")
@@ -141,7 +143,7 @@ func addSelectionFlags(cmd *cobra.Command) *snapshot.Selection {
 // container, to the termination message.
 func (a *app) runStoreJob(o *snapshot.StoreOptions, run func(snapshot.Store) (snapshot.Result, error)) error {
 	if (o.Dir == "") == (o.S3.Bucket == "") {
-		return cli.UsageError("exactly one of --dir and --s3-bucket is required")
+		return cli.UsageError("exactly one of --store-dir and --s3-bucket is required")
 	}
 	var result snapshot.Result
 	store, err := o.Open()

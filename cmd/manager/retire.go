@@ -30,7 +30,7 @@ type retireRun struct {
 
 func (a *app) retireCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "retire [NAME] --before N --backups TEXT",
+		Use:   "retire [NAME] --before-version N --backups TEXT",
 		Short: "Generate the manifest that retires old key versions",
 		Long: `retire prints the KMSRotationPlan with a new spec.retirement. Review the output,
 and commit it in place of the plan's file. Then run 'bao-kms-provider
@@ -46,18 +46,18 @@ selects the cluster that stores the plan, which can be a management cluster.
 
 The exit code is 4 if the versions cannot be retired or the timeout expires.`,
 		Example: `  # As root on a kubeadm control-plane node
-  bao-kms-manager retire --before 2 --backups CHG-1043 > plan.yaml.new &&
-    mv plan.yaml.new plan.yaml
+  bao-kms-manager retire --before-version 2 --backups CHG-1043 \
+    > plan.yaml.new && mv plan.yaml.new plan.yaml
 
   # With the plan in a management cluster
-  bao-kms-manager retire workload-a --context management --before 2 \
+  bao-kms-manager retire workload-a --context management --before-version 2 \
     --backups CHG-1043 --etcd https://etcd.workload-a:2379 \
     --cacert ca.crt --cert client.crt --key client.key > plan.yaml.new`,
 		Args: cobra.MaximumNArgs(1),
 	}
 	cluster := addKubectlFlags(cmd)
 	run := &retireRun{app: a, sources: addScanSourceFlags(cmd)}
-	cmd.Flags().Int32Var(&run.before, "before", 0, "lowest Transit key `version` to keep, at least 2 (required)")
+	cmd.Flags().Int32Var(&run.before, "before-version", 0, "lowest Transit key `version` to keep, at least 2 (required)")
 	cmd.Flags().StringVar(&run.backups, "backups", "", "`text` that states why no backup needs the old versions (required)")
 	cmd.Flags().DurationVar(&run.timeout, "timeout", 30*time.Minute, "maximum `duration` of waiting and scanning")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -76,7 +76,7 @@ The exit code is 4 if the versions cannot be retired or the timeout expires.`,
 func (r *retireRun) validateFlags(cmd *cobra.Command) error {
 	switch err := retirement.ValidateBackups(r.backups); {
 	case r.before < 2:
-		return cli.UsageError("--before must be the lowest key version to keep, at least 2")
+		return cli.UsageError("--before-version must be the lowest key version to keep, at least 2")
 	case err != nil:
 		return cli.UsageError("--backups " + err.Error())
 	case r.timeout <= 0:

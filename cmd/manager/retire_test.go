@@ -9,10 +9,10 @@ import (
 
 // retire can wait for many minutes, so it rejects unusable flags first.
 func TestRetireValidatesFlagsBeforeConnecting(t *testing.T) {
-	const required = "--before 2 --backups CHG-1 "
+	const required = "--before-version 2 --backups CHG-1 "
 	for flags, want := range map[string]string{
-		"--backups CHG-1":                          "--before",
-		"--before 2":                               "--backups",
+		"--backups CHG-1":                          "--before-version",
+		"--before-version 2":                       "--backups",
 		required + "--timeout 0":                   "--timeout",
 		required + "--cacert missing.crt":          "--etcd",
 		required + "--etcd missing.db":             "missing.db",

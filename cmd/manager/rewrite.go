@@ -20,6 +20,7 @@ type rewriteRun struct {
 	cluster     *kubeconfigFlags
 	planCluster kubeconfigFlags // zero if the plan is in the cluster being rewritten
 	options     planclient.RewriteOptions
+	output      *string
 }
 
 func (a *app) rewriteCommand() *cobra.Command {
@@ -58,13 +59,13 @@ the command at any time and run it again to resume. Afterward, run
 
   # Rewrite a cluster whose plan is in a management cluster
   bao-kms-manager rewrite secrets --context workload-a \
-    --plan workload-a --plan-context management
+    --plan-name workload-a --plan-context management
 
   # Use resource names from the evidence command
   bao-kms-manager rewrite services/specs example.org/things`,
 		Args: cobra.MinimumNArgs(1),
 	}
-	run := &rewriteRun{app: a, cluster: addKubectlFlags(cmd)}
+	run := &rewriteRun{app: a, cluster: addKubectlFlags(cmd), output: cli.AddOutputFlag(cmd)}
 	flags := cmd.Flags()
 	flags.BoolVar(&run.options.DryRun, "dry-run", false, "report what a rewrite would do, without storing any object")
 	flags.BoolVar(&run.options.AllowChanges, "allow-changes", false, "store objects even if a mutating webhook or policy changes them")
@@ -73,12 +74,12 @@ the command at any time and run it again to resume. Afterward, run
 	flags.Func("etcd-quota", "etcd's --quota-backend-bytes as a `size` such as 8Gi (default from kubeadm's etcd pods, or 2Gi)", run.setQuota)
 	flags.BoolVar(&run.options.SkipSpaceCheck, "skip-space-check", false, "do not check the database size or pause for compaction")
 	flags.BoolVar(&run.options.IgnorePlans, "ignore-plans", false, "do not check plans and node reports, or record the rewrite")
-	flags.StringVar(&run.options.PlanName, "plan", "", "`name` of the cluster's KMSRotationPlan (default the plans of the cluster's own nodes)")
-	flags.StringVar(&run.planCluster.overrides.CurrentContext, "plan-context", "", "context `name` of the cluster that stores --plan")
-	flags.StringVar(&run.planCluster.kubeconfig, "plan-kubeconfig", "", "kubeconfig `file` of the cluster that stores --plan")
+	flags.StringVar(&run.options.PlanName, "plan-name", "", "`name` of the cluster's KMSRotationPlan (default the plans of the cluster's own nodes)")
+	flags.StringVar(&run.planCluster.overrides.CurrentContext, "plan-context", "", "context `name` of the cluster that stores the plan")
+	flags.StringVar(&run.planCluster.kubeconfig, "plan-kubeconfig", "", "kubeconfig `file` of the cluster that stores the plan")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if run.hasPlanCluster() && run.options.PlanName == "" {
-			return cli.UsageError("--plan-context and --plan-kubeconfig require --plan")
+			return cli.UsageError("--plan-context and --plan-kubeconfig require --plan-name")
 		}
 		ctx := klog.NewContext(cmd.Context(), logr.Discard()) // client-go would log errors that are also returned
 		return run.execute(ctx, args)
@@ -118,15 +119,21 @@ func (r *rewriteRun) execute(ctx context.Context, resources []string) error {
 	if err != nil {
 		return err
 	}
-	printer := &rewritePrinter{app: r.app, progress: cli.NewProgress(r.stderr, r.getenv)}
-	defer printer.progress.Clear()
-	o := r.options
-	o.Resources, o.Log, o.OnProgress = resources, printer.printLine, printer.showProgress
-	if err := client.Rewrite(ctx, target, o); err != nil {
-		return explainRewriteError(err)
+	printer := &rewritePrinter{app: r.app, lines: r.stdout, progress: cli.NewProgress(r.stderr, r.getenv)}
+	if *r.output == cli.JSON {
+		printer.lines = r.stderr
 	}
-	if !o.DryRun {
+	result := newRewriteReport(r.options.DryRun)
+	o := r.options
+	o.Resources, o.Log, o.OnProgress, o.OnResourceEnd = resources, printer.printLine, printer.showProgress, result.addResource
+	err = explainRewriteError(client.Rewrite(ctx, target, o))
+	printer.progress.Clear()
+	if err == nil && !o.DryRun {
 		printer.printLine("Run '" + r.commandName() + " evidence' to verify how the objects are stored.")
 	}
-	return nil
+	if *r.output == cli.JSON {
+		result.Succeeded = err == nil
+		return errors.Join(err, cli.WriteJSON(r.stdout, result))
+	}
+	return err
 }

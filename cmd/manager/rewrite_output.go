@@ -3,12 +3,14 @@ package main
 import (
 	"errors"
 	"fmt"
+	"io"
 	"time"
 
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
 	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/cli"
+	"github.com/baokms/baokms/internal/planclient/view"
 	"github.com/baokms/baokms/internal/rewrite"
 	"github.com/baokms/baokms/internal/text"
 )
@@ -34,9 +36,42 @@ provider first in the EncryptionConfiguration, wait until every API server has
 loaded it, and run this command again. To decrypt objects, use --allow-plaintext.`
 )
 
+// rewriteReport is the JSON output of the rewrite command. docs/rewrite.md documents the fields.
+type rewriteReport struct {
+	APIVersion string           `json:"apiVersion"`
+	Kind       string           `json:"kind"`
+	DryRun     bool             `json:"dryRun"`
+	Succeeded  bool             `json:"succeeded"`
+	Resources  []resourceCounts `json:"resources"`
+}
+
+// resourceCounts is the final rewrite.Progress of one resource.
+type resourceCounts struct {
+	Resource   string `json:"resource"`
+	Total      int    `json:"total"`
+	Done       int    `json:"done"`
+	Rewritten  int    `json:"rewritten"`
+	Rejected   int    `json:"rejected"`
+	Superseded int    `json:"superseded"`
+	Changed    int    `json:"changed"`
+}
+
+func newRewriteReport(dryRun bool) *rewriteReport {
+	return &rewriteReport{APIVersion: view.APIVersion, Kind: "RewriteReport", DryRun: dryRun, Resources: []resourceCounts{}}
+}
+
+func (r *rewriteReport) addResource(p rewrite.Progress) {
+	r.Resources = append(r.Resources, resourceCounts{
+		Resource: p.Resource.String(), Total: p.Total, Done: p.Done,
+		Rewritten: p.Written, Rejected: p.Rejected, Superseded: p.Superseded, Changed: p.Changed,
+	})
+}
+
 // rewritePrinter prints the findings and the progress of a rewrite.
 type rewritePrinter struct {
 	*app
+	// lines receives the findings. It is standard error if standard output is reserved for JSON.
+	lines    io.Writer
 	progress *cli.Progress
 	state    rewrite.State
 	// resource is the last resource that was patched, and start the time of its first update.
@@ -46,7 +81,7 @@ type rewritePrinter struct {
 
 func (r *rewritePrinter) printLine(message string) {
 	r.progress.Clear()
-	fmt.Fprintln(r.stdout, message)
+	fmt.Fprintln(r.lines, message)
 }
 
 // showProgress prints problems and pauses as permanent lines, so that they also appear in logs.
@@ -89,7 +124,7 @@ func formatProgress(p rewrite.Progress, elapsed time.Duration) string {
 	return line
 }
 
-// explainRewriteError adds the recovery steps and the exit code.
+// explainRewriteError adds the recovery steps and the exit code. It returns nil for nil.
 func explainRewriteError(err error) error {
 	switch {
 	case errors.Is(err, rewrite.ErrInsufficientSpace):

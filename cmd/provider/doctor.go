@@ -28,14 +28,14 @@ permissions. If that user cannot read the EncryptionConfiguration, pass the file
 on standard input.
 
 doctor also checks that an API server calls the provider. To check that the API
-server encrypts its writes, pass its metrics with --api-server-metrics. doctor
-does not inspect stored data; use 'bao-kms-manager evidence' for that.
+server encrypts its writes, pass its metrics with --api-server-metrics-file.
+doctor does not inspect stored data; use 'bao-kms-manager evidence' for that.
 
 The exit code is 4 if a check failed, or else 6 if a check got no answer.`,
 		Example: `  runuser -u openbao-kms -- bao-kms-provider doctor
   runuser -u openbao-kms -- bao-kms-provider doctor \
     --encryption-config /etc/kubernetes/openbao-kms/encryption-config.yaml
-  bao-kms-provider doctor --api-server-metrics - < metrics.txt
+  bao-kms-provider doctor --api-server-metrics-file - < metrics.txt
   bao-kms-provider doctor --output json |
     jq '.checks[] | select(.result == "fail")'`,
 		Args: cobra.NoArgs,
@@ -43,11 +43,11 @@ The exit code is 4 if a check failed, or else 6 if a check got no answer.`,
 	path, format := addConfigFlag(cmd), cli.AddOutputFlag(cmd)
 	encryption := cmd.Flags().String("encryption-config", "",
 		"EncryptionConfiguration `file` to check against this provider, or - for standard input")
-	metrics := cmd.Flags().String("api-server-metrics", "",
+	metrics := cmd.Flags().String("api-server-metrics-file", "",
 		"`file` with the /metrics output of this node's API server, or - for standard input")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if *encryption == "-" && *metrics == "-" {
-			return cli.UsageError("only one of --encryption-config and --api-server-metrics can read standard input")
+			return cli.UsageError("only one of --encryption-config and --api-server-metrics-file can read standard input")
 		}
 		return a.runReport(cmd.Context(), *path, *format, func(ctx context.Context, o doctor.Options) (*output.Report, error) {
 			o.EncryptionConfig, o.APIServerMetrics, o.ManifestDir = *encryption, *metrics, config.ManifestDir

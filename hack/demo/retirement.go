@@ -72,7 +72,7 @@ func (d *demo) planRetirement(ctx context.Context) error {
 		return err
 	}
 	// The command scans kubeadm's etcd by default.
-	command = strings.Replace(command, " --before", " --etcd "+d.etcd.Endpoint()+" --before", 1)
+	command = strings.Replace(command, " --before-version", " --etcd "+d.etcd.Endpoint()+" --before-version", 1)
 	if _, err := d.runShell(ctx, command); err != nil {
 		return err
 	}

@@ -147,7 +147,7 @@ func (e *Evidence) CompareKey(k *TransitKey) {
 			problems = append(problems, KeyProblem{usage, reason, message})
 		}
 	}
-	e.setKeyCheck(MethodMetadata, k.describeComparison()+" Nothing was decrypted; use --provider-socket to verify a backup.", problems)
+	e.setKeyCheck(MethodMetadata, k.describeComparison()+" Nothing was decrypted; use --socket to verify a backup.", problems)
 }
 
 func (k *TransitKey) describeComparison() string {

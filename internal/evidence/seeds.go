@@ -144,7 +144,7 @@ func (e *Evidence) DecryptSeeds(ctx context.Context, seeds *Seeds, clients []Dec
 // decryptWithAny returns an empty reason if a provider decrypts the seed.
 func decryptWithAny(ctx context.Context, providers []*seedProvider, request *kmsapi.EncryptResponse) (reason, message string) {
 	reason = KeyRejected
-	remedy := "Pass the socket of every provider that the backup uses, or find the cause with --transit-key."
+	remedy := "Pass the socket of every provider that the backup uses, or find the cause with --key-metadata."
 	var causes []string
 	for _, provider := range providers {
 		err := provider.decrypt(ctx, request)

@@ -40,7 +40,7 @@ func (p retirementPlanner) findReasonToWait(plan *v1alpha1.KMSRotationPlan, now 
 	case !meta.IsStatusConditionTrue(status.Conditions, v1alpha1.ConditionConverged):
 		return fmt.Sprintf("Waiting for the nodes to converge. For details, run: %s status %s", p.Command, plan.Name), nil
 	case status.ActiveTransitVersion < p.Before:
-		return "", p.refuse("the nodes encrypt with version %d; lower --before, or rotate the key first", status.ActiveTransitVersion)
+		return "", p.refuse("the nodes encrypt with version %d; lower --before-version, or rotate the key first", status.ActiveTransitVersion)
 	case minimum == nil || minimum.Version < p.Before:
 		return fmt.Sprintf("Waiting for the nodes to observe min_encryption_version=%d. Set it in OpenBao if you have not.", p.Before), nil
 	case !minimum.AllowsScan(p.Before):
@@ -124,7 +124,7 @@ func (p retirementPlanner) buildNode(name string, status v1alpha1.KMSNodeReportS
 	case entry.Problem != nil:
 		return node, p.refuse("the provider on %s refused: %s; %s", name, entry.Problem.Message, entry.Problem.NextStep)
 	case entry.Plan == nil && len(available) > 0:
-		return node, p.refuse("%s reports plans only for --before %s; choose one, or set min_encryption_version to exactly %d",
+		return node, p.refuse("%s reports plans only for --before-version %s; choose one, or set min_encryption_version to exactly %d",
 			name, text.FormatList(available), p.Before)
 	}
 	return node, p.refuse("%s reports no valid retirement plan; check that its node reporter is from this release", name)

@@ -22,6 +22,9 @@ type RunOptions struct {
 	AllowPlaintext bool
 	// Log receives one line for each finding, warning and finished resource. It is required.
 	Log func(message string)
+	// OnResourceEnd, if set, receives the final counts of each resource whose rewrite has finished
+	// or stopped.
+	OnResourceEnd func(Progress)
 }
 
 func (o RunOptions) logf(format string, args ...any) { o.Log(fmt.Sprintf(format, args...)) }
@@ -113,6 +116,9 @@ func (r *Rewriter) rewriteAll(ctx context.Context, inventories []*Inventory, o R
 	var rejected, changed int
 	for _, inventory := range inventories {
 		p, err := r.Rewrite(ctx, inventory)
+		if o.OnResourceEnd != nil {
+			o.OnResourceEnd(p)
+		}
 		if err != nil {
 			if ctx.Err() != nil {
 				err = errors.New("interrupted; run the same command again to resume")

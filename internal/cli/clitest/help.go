@@ -1,4 +1,4 @@
-// Package clitest verifies help text, man pages and documentation against a command tree
+// Package clitest verifies flags, help text, man pages and documentation against a command tree
 // (docs/design/config-and-cli.md). It is intended for the tests under cmd.
 //
 // It runs only --help and generate-man, and writes only to temporary directories.

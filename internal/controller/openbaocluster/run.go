@@ -128,7 +128,7 @@ func lookupManagerImage(ctx context.Context, reader client.Reader, o Options) (s
 	}
 	if len(pods.Items) == 0 {
 		return "", errors.New("snapshots and OpenBao before 2.7.0 require the bao-kms-manager image, but the controller " +
-			"is not running in a pod; set --image")
+			"is not running in a pod; set --manager-image")
 	}
 	containers := pods.Items[0].Spec.Containers // A service mesh may have injected a sidecar as the first container.
 	return containers[max(0, slices.IndexFunc(containers, func(c corev1.Container) bool { return c.Name == "controller" }))].Image, nil

@@ -8,7 +8,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/baokms/baokms/internal/controller/openbaocluster/snapshot"
@@ -39,14 +38,14 @@ func startServer(t *testing.T, sealKeys ...string) server {
 		path "sys/storage/raft/snapshot" { capabilities = ["read", "update"] }
 		path "+/keys/+" { capabilities = ["read"] }`))
 	return server{bao, []string{
-		"--address", bao.Address(), "--server-name", bao.ServerName(), "--ca", bao.CAFile(), "--token", token,
-		"--mount", strings.TrimPrefix(framework.JWTMount, "auth/"), "--role", framework.JWTRole,
+		"--address", bao.Address(), "--tls-server-name", bao.ServerName(), "--ca", bao.CAFile(), "--token-file", token,
+		"--auth-mount", framework.JWTMount, "--auth-role", framework.JWTRole,
 	}}
 }
 
 // snapshotArgs returns a command that retains as few snapshots as possible, unless flags override it.
 func (s server) snapshotArgs(flags ...string) []string {
-	return slices.Concat([]string{"snapshot", "--keep=1", "--min-age=0s", "--key", s.Mount() + "/keys/" + s.Key()}, s.flags, flags)
+	return slices.Concat([]string{"snapshot", "--keep=1", "--min-age=0s", "--transit-key-path", s.Mount() + "/keys/" + s.Key()}, s.flags, flags)
 }
 
 // store holds a store's settings, and functions that access it without the code under test.

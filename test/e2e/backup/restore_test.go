@@ -13,7 +13,7 @@ import (
 // restoreFrom restores the only backup of a store and restarts the server, as the controller does.
 func (s server) restoreFrom(t *testing.T, source store, backup snapshot.Report) {
 	t.Helper()
-	source.expectSuccess(t, append([]string{"restore", "--cluster-id", path.Dir(backup.File)}, s.flags...)...)
+	source.expectSuccess(t, append([]string{"restore", "--openbao-cluster-id", path.Dir(backup.File)}, s.flags...)...)
 	must(t, s.Restart(t.Context()))
 }
 
@@ -25,7 +25,7 @@ func TestBackupFromSealRotationNeedsBothKeys(t *testing.T) {
 	if backup.SealKeyID != "old" || backup.AdditionalSealKeyID != "new" {
 		t.Errorf("report = %+v, want the seal keys old and new", backup)
 	}
-	clusterID := "--cluster-id=" + path.Dir(backup.File)
+	clusterID := "--openbao-cluster-id=" + path.Dir(backup.File)
 
 	target := startServer(t, "old")
 	if report := s.run(t, append([]string{"restore", clusterID}, target.flags...)...); !strings.Contains(report.Error, "Code: ") {
@@ -49,7 +49,7 @@ func TestRehearsalDoesNotSupersedeProductionBackup(t *testing.T) {
 	rehearsal.restoreFrom(t, s, source)
 	// The copy now trusts only the tokens of its source.
 	copyArgs := production.snapshotArgs("--owner=rehearsal", "--address", rehearsal.Address(), "--ca", rehearsal.CAFile())
-	check := []string{"check-backups", "--cluster-id", path.Dir(source.File)}
+	check := []string{"check-backups", "--openbao-cluster-id", path.Dir(source.File)}
 	s.expectSuccess(t, copyArgs...)
 	s.expectSuccess(t, check...)
 

@@ -22,7 +22,7 @@ func newDirectoryStore(t *testing.T) store {
 	dir := t.TempDir()
 	must(t, os.Mkdir(filepath.Join(dir, "lost+found"), 0))
 	return store{
-		flags: []string{"--dir", dir},
+		flags: []string{"--store-dir", dir},
 		listFiles: func(t *testing.T) []string {
 			names, err := fs.Glob(os.DirFS(dir), "*/*")
 			must(t, err)
@@ -65,7 +65,7 @@ func testStore(t *testing.T, newStore func(*testing.T) store) {
 		s.writeFile(t, future, "stale")
 		latest := s.expectSuccess(t, bao.snapshotArgs()...)
 		s.expectError(t, snapshot.ErrBackupsExist, "check-backups", "--ignore-up-to", future)
-		if selected := s.expectSuccess(t, "check-backups", "--cluster-id", clusterID); selected.File != latest.File {
+		if selected := s.expectSuccess(t, "check-backups", "--openbao-cluster-id", clusterID); selected.File != latest.File {
 			t.Errorf("a restore selects %s, want %s", selected.File, latest.File)
 		}
 	})
@@ -75,7 +75,7 @@ func testStore(t *testing.T, newStore func(*testing.T) store) {
 		s.expectSnapshots(t, s.expectSuccess(t, args...), s.expectSuccess(t, args...))
 	})
 	t.Run("the last backup of a deleted key is retained", func(t *testing.T) {
-		s, args := newStore(t), bao.snapshotArgs("--key", bao.Mount()+"/keys/deleted", "--key=unmounted/keys/a")
+		s, args := newStore(t), bao.snapshotArgs("--transit-key-path", bao.Mount()+"/keys/deleted", "--transit-key-path=unmounted/keys/a")
 		must(t, bao.CreateKey(t.Context(), "deleted", nil))
 		s.expectSuccess(t, args...)
 		lastCopy := s.expectSuccess(t, args...)
@@ -86,7 +86,7 @@ func testStore(t *testing.T, newStore func(*testing.T) store) {
 	t.Run("a failed snapshot prunes nothing", func(t *testing.T) {
 		s := newStore(t)
 		first, second := s.expectSuccess(t, bao.snapshotArgs()...), s.expectSuccess(t, bao.snapshotArgs("--keep=2")...)
-		if report := s.run(t, bao.snapshotArgs("--role=unknown")...); report.Error == "" {
+		if report := s.run(t, bao.snapshotArgs("--auth-role=unknown")...); report.Error == "" {
 			t.Error("the snapshot succeeded with an unknown role")
 		}
 		s.expectSnapshots(t, first, second)
@@ -96,13 +96,13 @@ func testStore(t *testing.T, newStore func(*testing.T) store) {
 			s := newStore(t)
 			intact, corrupt := s.expectSuccess(t, bao.snapshotArgs()...), s.expectSuccess(t, bao.snapshotArgs("--keep=2")...)
 			s.writeFile(t, corrupt.File+suffix, strings.Repeat("x", int(corrupt.Size)))
-			s.expectError(t, snapshot.ErrCorrupt, "check-backups", "--cluster-id", path.Dir(corrupt.File))
+			s.expectError(t, snapshot.ErrCorrupt, "check-backups", "--openbao-cluster-id", path.Dir(corrupt.File))
 			s.expectSnapshots(t, intact, corrupt, s.expectError(t, snapshot.ErrCorrupt, bao.snapshotArgs()...))
 		})
 	}
 	t.Run("a restore rejects an older version and a different seal", func(t *testing.T) {
 		s := newStore(t)
-		clusterID := "--cluster-id=" + path.Dir(s.expectSuccess(t, bao.snapshotArgs()...).File)
+		clusterID := "--openbao-cluster-id=" + path.Dir(s.expectSuccess(t, bao.snapshotArgs()...).File)
 		if report := s.run(t, "check-backups", clusterID, "--openbao-version=2.0.0"); !strings.Contains(report.Error, "2.0.0") {
 			t.Errorf("report = %+v, want an error about the version", report)
 		}
@@ -113,7 +113,7 @@ func testStore(t *testing.T, newStore func(*testing.T) store) {
 	})
 	t.Run("a repeated restore keeps newer data", func(t *testing.T) {
 		s := newStore(t)
-		clusterID := "--cluster-id=" + path.Dir(s.expectSuccess(t, bao.snapshotArgs()...).File)
+		clusterID := "--openbao-cluster-id=" + path.Dir(s.expectSuccess(t, bao.snapshotArgs()...).File)
 		must(t, bao.CreateKey(t.Context(), "newer", nil))
 		s.expectSuccess(t, append([]string{"restore", clusterID}, bao.flags...)...)
 		must(t, bao.Root().Do(t.Context(), http.MethodGet, bao.Mount()+"/keys/newer", nil, nil))

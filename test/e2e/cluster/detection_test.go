@@ -128,7 +128,7 @@ func (f *detectionFixture) assertDoctor(code int, result report.Result, reason s
 	f.t.Helper()
 	metrics := filepath.Join(f.t.TempDir(), "metrics")
 	must.Succeed(f.t, os.WriteFile(metrics, []byte(f.runKubectl("", "get", "--raw", "/metrics")), 0o600))
-	r := kmstest.MustRunCommand(f.t, f.Provider, code, "doctor", "--encryption-config", f.configFile, "--api-server-metrics", metrics)
+	r := kmstest.MustRunCommand(f.t, f.Provider, code, "doctor", "--encryption-config", f.configFile, "--api-server-metrics-file", metrics)
 	if got := r.Check("apiserver.writes"); got.Result != result || got.Reason != reason {
 		f.t.Errorf("apiserver.writes = %+v, want %s %s", got, result, reason)
 	}

@@ -173,7 +173,7 @@ func (o *operator) performStep(s planStatus) {
 	switch next.Action {
 	case v1alpha1.ActionPlanRetirement:
 		// The command scans kubeadm's etcd by default.
-		o.mustRunShell(strings.Replace(next.Command, " --before", " --etcd "+o.Etcd.Endpoint()+" --before", 1))
+		o.mustRunShell(strings.Replace(next.Command, " --before-version", " --etcd "+o.Etcd.Endpoint()+" --before-version", 1))
 		o.syncRepository()
 	case v1alpha1.ActionApplyRetirement:
 		o.assertNoSecretBelow(s.Retirement.BeforeVersion)

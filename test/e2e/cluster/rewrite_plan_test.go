@@ -62,7 +62,7 @@ func TestRewriteWithPlanInManagementCluster(t *testing.T) {
 		return err
 	})
 
-	args := []string{"secrets", "--plan=workload", "--plan-kubeconfig=" + management.Kubeconfig()}
+	args := []string{"secrets", "--plan-name=workload", "--plan-kubeconfig=" + management.Kubeconfig()}
 	kmstest.StartRewrite(t, workload, args...).AssertExit(t, 4, "KMSRotationPlan workload")
 	kubectl("", "patch", "krp", "workload", "--subresource=status", "--type=merge", "--patch", fmt.Sprintf(remotePlanStatus, keyIDHash))
 	kmstest.StartRewrite(t, management, args...).AssertExit(t, 4, "--plan-context")

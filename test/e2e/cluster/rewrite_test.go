@@ -1,9 +1,12 @@
 package cluster
 
 import (
+	"bytes"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"strings"
 	"testing"
 
@@ -113,6 +116,7 @@ func TestRewrite(t *testing.T) {
 	if s, m := c.CountLiveObjects("secrets", 1), c.CountLiveObjects("configmaps", 1); s != 1 || m != 0 {
 		t.Errorf("%d Secrets and %d ConfigMaps still use version 1, want only the frozen Secret", s, m)
 	}
+	assertReportsFrozenSecretAsJSON(t, kubectl, secrets-1)
 
 	_, err = kubectl.Run(t.Context(), "delete", "validatingadmissionpolicybinding", "frozen")
 	must.Succeed(t, err)
@@ -155,5 +159,21 @@ func assertRewriteStopsAtMutatingPolicy(t *testing.T, kubectl *framework.Kubectl
 	mutated, err := kubectl.Run(t.Context(), "get", "configmaps", "-l", "mutated", "-o", "name")
 	if err != nil || mutated != "" {
 		t.Errorf("the rewrite changed %q (error: %v)", mutated, err)
+	}
+}
+
+// assertReportsFrozenSecretAsJSON runs a rewrite in which only one of the Secrets needs an update,
+// which admission rejects.
+func assertReportsFrozenSecretAsJSON(t *testing.T, kubectl *framework.Kubectl, secrets int) {
+	t.Helper()
+	cmd := exec.CommandContext(t.Context(), testenv.Binaries(t).Manager,
+		"rewrite", "secrets", "--kubeconfig", kubectl.Kubeconfig(), "-o", "json")
+	stdout, err := cmd.Output()
+	var compact bytes.Buffer
+	must.Succeed(t, json.Compact(&compact, stdout))
+	want := fmt.Sprintf(`{"apiVersion":"manager.kms.baokms.io/v1alpha1","kind":"RewriteReport","dryRun":false,"succeeded":false,`+
+		`"resources":[{"resource":"secrets","total":%[1]d,"done":%[1]d,"rewritten":0,"rejected":1,"superseded":0,"changed":0}]}`, secrets)
+	if cmd.ProcessState.ExitCode() != 5 || compact.String() != want {
+		t.Errorf("rewrite ended with %v and printed\n%s\nwant exit code 5 and\n%s", err, &compact, want)
 	}
 }

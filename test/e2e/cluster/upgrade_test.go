@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -141,7 +142,11 @@ func (u *upgradeScenario) approveRetirement() {
 	u.t.Helper()
 	u.applyPlan(u.manifest)
 	u.waitForStage(stage{name: "converged", phase: v1alpha1.Steady})
-	generated := u.runManagerCommand("retire", "--before", "2", "--backups", "CHG-1043", "--etcd", u.Etcd.Endpoint(),
+	versionFlag := "--before-version"
+	if !strings.Contains(u.runManagerCommand("retire", "--help"), versionFlag+" version") {
+		versionFlag = "--before" // the name in the baseline commit
+	}
+	generated := u.runManagerCommand("retire", versionFlag, "2", "--backups", "CHG-1043", "--etcd", u.Etcd.Endpoint(),
 		"--kubeconfig", u.kubectl.Kubeconfig(), "--timeout", poll.Timeout.String())
 	var plan struct {
 		Spec struct{ Retirement json.RawMessage }

@@ -54,7 +54,7 @@ func startControllerProcess(b *testing.B) *framework.Process {
 	g.Expect(err).NotTo(gomega.HaveOccurred())
 	account := testenv.Kubectl(b, managertest.Env.API, framework.User{Namespace: openbaoNamespace, Token: strings.TrimSpace(token)})
 	controller, err := framework.Run(nil, testenv.Binaries(b).Manager, "openbao", "--kubeconfig="+account.Kubeconfig(),
-		"--image=bao-kms-manager", "--metrics-bind-address="+testenv.Address(b), "--health-probe-bind-address="+testenv.Address(b))
+		"--manager-image=bao-kms-manager", "--metrics-bind-address="+testenv.Address(b), "--health-probe-bind-address="+testenv.Address(b))
 	g.Expect(err).NotTo(gomega.HaveOccurred())
 	b.Cleanup(controller.Kill)
 	return controller

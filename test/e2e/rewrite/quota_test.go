@@ -81,7 +81,7 @@ func (c *cluster) testRotationWithinQuota(t *testing.T) {
 	if len(status.Errors) > 0 {
 		t.Errorf("etcd reports %q", status.Errors)
 	}
-	c.assertEvidence(t, 0, "--provider-socket", c.provider.Files.Socket)
+	c.assertEvidence(t, 0, "--socket", c.provider.Files.Socket)
 }
 
 // rewriteWithCompaction rewrites a resource, and compacts etcd only when the command pauses.

@@ -18,7 +18,7 @@ func TestOwnCommandsDoNotCountAsAPIServer(t *testing.T) {
 	assertFindings(t, doctor.Probe(t.Context(), node.files.Socket, ""))
 	r := runDoctor(t, node)
 	assertCheck(t, r, "apiserver.usage", report.Skip, "", "no API server")
-	assertCheck(t, r, "apiserver.writes", report.Skip, "", "--api-server-metrics")
+	assertCheck(t, r, "apiserver.writes", report.Skip, "", "--api-server-metrics-file")
 
 	_, err := kmstest.NewClient(t, node.provider).Status(t.Context(), &kmsapi.StatusRequest{})
 	must(t, err)

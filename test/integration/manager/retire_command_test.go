@@ -92,15 +92,15 @@ func TestRetireFromManagementCluster(t *testing.T) {
 		return startRetire(t, append([]string{plan.Name, "--kubeconfig", kubectl.Kubeconfig(), "--etcd", c.Etcd.Endpoint()}, flags...)...)
 	}
 
-	retire("--before", "2", "--timeout", "1s").requireExit(t, 4, "--timeout")
-	retire("--before", "2", "--after-revision", "1").requireExit(t, 4, "--after-revision was read before")
+	retire("--before-version", "2", "--timeout", "1s").requireExit(t, 4, "--timeout")
+	retire("--before-version", "2", "--after-revision", "1").requireExit(t, 4, "--after-revision was read before")
 	c.SetMinVersion("encryption", 2)
 	inMemory := startWorkloadNode(f, t, c, map[string]any{"state.mode": "memory", "state.path": nil, "state.retiredBefore": 1})
-	retire("--before", "2").requireExit(t, 4, assess.ReasonOldVersionsInUse)
-	retire("--before", "3").requireExit(t, 4, "version 2")
+	retire("--before-version", "2").requireExit(t, 4, assess.ReasonOldVersionsInUse)
+	retire("--before-version", "3").requireExit(t, 4, "version 2")
 
 	kmstest.StartRewrite(t, testenv.Kubectl(t, onDisk.APIServer, framework.User{}), "secrets", "configmaps").AssertExit(t, 0)
-	run := retire("--before", "2")
+	run := retire("--before-version", "2")
 	poll.Until(t, "retire to wait for compaction", func() bool { return strings.Contains(run.stderr.String(), "compaction") })
 	kmstest.Must(t, c.Etcd.Compact(t.Context()))
 	run.requireExit(t, 0, f.NodeName(2))
@@ -109,7 +109,7 @@ func TestRetireFromManagementCluster(t *testing.T) {
 	snapshot := filepath.Join(testenv.Dir(t), "snapshot.db")
 	revision := readRevision(t, onDisk)
 	kmstest.Must(t, c.Etcd.SaveSnapshot(t.Context(), snapshot))
-	fromSnapshot := []string{plan.Name, "--kubeconfig", kubectl.Kubeconfig(), "--etcd", snapshot, "--before", "2"}
+	fromSnapshot := []string{plan.Name, "--kubeconfig", kubectl.Kubeconfig(), "--etcd", snapshot, "--before-version", "2"}
 	startRetire(t, fromSnapshot...).requireExit(t, 4, "pass --after-revision")
 	startRetire(t, append(fromSnapshot, "--after-revision", "1000000")...).requireExit(t, 4, assess.ReasonScanTooOld)
 	startRetire(t, append(fromSnapshot, "--after-revision", revision)...).requireExit(t, 0, f.NodeName(2))

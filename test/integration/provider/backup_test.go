@@ -65,14 +65,14 @@ func (f *backupFixture) callKeyAPI(method, path string, body any) (response json
 func (f *backupFixture) writeKeyFile(content []byte) (flag string) {
 	path := filepath.Join(f.t.TempDir(), "key.json")
 	kmstest.Must(f.t, os.WriteFile(path, content, 0o600))
-	return "--transit-key=" + path
+	return "--key-metadata=" + path
 }
 
 func (f *backupFixture) metadataFlag() string {
 	return f.writeKeyFile(f.callKeyAPI(http.MethodGet, "", nil))
 }
 
-func (f *backupFixture) socketFlag() string { return "--provider-socket=" + f.provider.Files.Socket }
+func (f *backupFixture) socketFlag() string { return "--socket=" + f.provider.Files.Socket }
 
 // assertCheck runs evidence and checks its exit code and the reasons of the reported problems.
 func (f *backupFixture) assertCheck(code int, reasons string, flags ...string) evidence.KeyCheck {
@@ -105,7 +105,7 @@ func TestBackupCheckDecryptsEachSeed(t *testing.T) {
 	other := testenv.Provider(t, f.OpenBao, framework.ProviderConfig{Fields: map[string]any{"transit.keyIdScope.clusterId": "other"}})
 	kmstest.WaitForReady(t, other)
 	f.storeSecret("c", kmstest.EncryptSeed(t, other))
-	f.assertCheck(0, "", f.socketFlag(), "--provider-socket=unix://"+other.Files.Socket)
+	f.assertCheck(0, "", f.socketFlag(), "--socket=unix://"+other.Files.Socket)
 	// From an API server, the other provider's seed would indicate a rollback and stop Encrypt.
 	kmstest.EncryptSeed(t, f.provider)
 
@@ -114,7 +114,7 @@ func TestBackupCheckDecryptsEachSeed(t *testing.T) {
 	copy(corrupt.Ciphertext[len("vault:v1:"):], bytes.Repeat([]byte("A"), 16))
 	f.storeSecret("c", corrupt)
 	kmstest.Must(t, f.Etcd.Compact(t.Context()))
-	f.assertCheck(0, "", f.metadataFlag(), "--transit-key="+f.provider.Files.Config)
+	f.assertCheck(0, "", f.metadataFlag(), "--key-metadata="+f.provider.Files.Config)
 	for _, problem := range f.assertCheck(4, evidence.KeyRejected, f.socketFlag()).Problems {
 		if strings.Join(problem.Objects, " ") != "default/c" {
 			t.Errorf("the affected objects are %q, want default/c", problem.Objects)
@@ -159,7 +159,7 @@ func TestBackupCheckFailsForDeletedKey(t *testing.T) {
 	kmstest.Must(t, f.OpenBao.CreateKey(t.Context(), f.OpenBao.Key(), nil))
 	f.assertCheck(4, evidence.KeyRejected, f.socketFlag())
 	f.assertCheck(4, evidence.KeyUnusable, f.metadataFlag(), f.writeKeyFile(f.readReport()))
-	f.assertCheck(4, evidence.KeyReplaced, f.metadataFlag(), "--transit-key="+f.provider.Files.Config)
+	f.assertCheck(4, evidence.KeyReplaced, f.metadataFlag(), "--key-metadata="+f.provider.Files.Config)
 }
 
 func (f *backupFixture) readReport() []byte {

@@ -16,7 +16,7 @@ func TestOpenBaoControllerValues(t *testing.T) {
 openbao:
   enabled: true
   replicas: 0
-  extraArgs: [--namespace=a]
+  extraArgs: [--watch-namespace=a]
   resources: {limits: {memory: 1Gi}}
   nodeSelector: {keys: "true"}
   tolerations: []
@@ -27,7 +27,7 @@ log: {level: debug}
 	pod := got.Template.Spec
 	c := pod.Containers[0]
 	if *got.Replicas != 0 || c.Image != "r/m:v1" || c.ImagePullPolicy != "Always" || c.Resources.Limits.Memory().String() != "1Gi" ||
-		!slices.Equal(c.Args, []string{"openbao", "--log-format=json", "--log-level=debug", "--namespace=a"}) ||
+		!slices.Equal(c.Args, []string{"openbao", "--log-format=json", "--log-level=debug", "--watch-namespace=a"}) ||
 		pod.NodeSelector["keys"] != "true" || len(pod.Tolerations) != 0 || len(pod.ImagePullSecrets) != 1 {
 		t.Errorf("the Deployment does not reflect the values: %+v", got)
 	}

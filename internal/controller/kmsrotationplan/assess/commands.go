@@ -52,7 +52,7 @@ func (e *evaluation) setMinimumCommand(setting string, version int32) string {
 // retireCommand replaces plan.yaml only on success, because a GitOps controller would prune the plan
 // if the file were left empty.
 func (e *evaluation) retireCommand(before int32) string {
-	return fmt.Sprintf(`kubectl baokms retire %s --before %d --backups "${BACKUPS:?}" > plan.yaml.new && mv plan.yaml.new plan.yaml`,
+	return fmt.Sprintf(`kubectl baokms retire %s --before-version %d --backups "${BACKUPS:?}" > plan.yaml.new && mv plan.yaml.new plan.yaml`,
 		e.plan.Name, before)
 }
 
@@ -73,7 +73,7 @@ func (e *evaluation) planRewriteCommand() string {
 		command = rewriteCommand(spec.Resources...)
 	}
 	if !e.hasLocalNodes() {
-		command += " --plan " + e.plan.Name + ` --plan-context "${PLAN_CONTEXT:?}" --context "${WORKLOAD_CONTEXT:?}"`
+		command += " --plan-name " + e.plan.Name + ` --plan-context "${PLAN_CONTEXT:?}" --context "${WORKLOAD_CONTEXT:?}"`
 	}
 	return command
 }

@@ -37,7 +37,7 @@ func (f *fixture) followAdvice() []v1alpha1.Action {
 	return nil
 }
 
-var versionArgument = regexp.MustCompile(`(?:_version=|--before )(\d+)`)
+var versionArgument = regexp.MustCompile(`(?:_version=|--before-version )(\d+)`)
 
 // performStep simulates the command of a step.
 func (f *fixture) performStep(next *v1alpha1.NextStep) {

@@ -176,7 +176,7 @@ func TestRewritePreconditions(t *testing.T) {
 			for _, m := range f.nodes {
 				m.remote = true
 			}
-		}, isUnknown, assess.ReasonRemoteCluster, []string{"kubectl baokms rewrite secrets example.org/things --plan workload-a"}, 0},
+		}, isUnknown, assess.ReasonRemoteCluster, []string{"kubectl baokms rewrite secrets example.org/things --plan-name workload-a"}, 0},
 		{"no API", func(f *fixture) { f.migrator.UnavailableReason = assess.ReasonNoMigrationAPI }, isFalse, assess.ReasonNoMigrationAPI,
 			[]string{"1.37", "StorageVersionMigrator", "`kubectl baokms rewrite secrets example.org/things`"}, 0},
 		{"no RBAC permission", func(f *fixture) { f.migrator.UnavailableReason = assess.ReasonMigrationsUnreadable },

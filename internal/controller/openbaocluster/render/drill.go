@@ -33,7 +33,7 @@ func DrillJobSelector(c *v1alpha1.OpenBaoCluster) map[string]string { return sel
 // and canary is the ciphertext to decrypt. Only the init container can access the backup store, and
 // only the main container can access the seal.
 func DrillJob(c *v1alpha1.OpenBaoCluster, name, image, canary string) *batchv1.Job {
-	args := []string{"--work-dir=" + mountDrill, "--cluster-id=" + c.Status.ClusterID, "--owner=" + string(c.UID)}
+	args := []string{"--work-dir=" + mountDrill, "--openbao-cluster-id=" + c.Status.ClusterID, "--owner=" + string(c.UID)}
 	spec := newStoreJobSpec(c, roleDrill, image, "prepare-drill", args)
 	spec.BackoffLimit = new(int32(1))
 	spec.Template.Labels[labelDrill] = c.Name

@@ -34,7 +34,7 @@ func RestoreJob(c *v1alpha1.OpenBaoCluster, image, audience string) *batchv1.Job
 func selectionArgs(c *v1alpha1.OpenBaoCluster) []string {
 	args := []string{"--ignore-up-to=" + c.Spec.Init.IgnoreBackupsUpTo}
 	if restore := c.Spec.Init.Restore; restore != nil {
-		args = append(args, "--cluster-id="+restore.ClusterID, "--snapshot="+restore.Snapshot, "--openbao-version="+c.Spec.Version)
+		args = append(args, "--openbao-cluster-id="+restore.ClusterID, "--snapshot="+restore.Snapshot, "--openbao-version="+c.Spec.Version)
 		args = append(args, sealKeyArgs(c.Spec.Seal.Static)...)
 	}
 	return args

@@ -43,7 +43,7 @@ func storeHash(c *v1alpha1.OpenBaoCluster) string {
 func addSnapshotStore(c *v1alpha1.OpenBaoCluster, pod *corev1.PodSpec, container *corev1.Container) {
 	s3 := c.Spec.Snapshots.S3
 	if s3 == nil {
-		container.Args = append(container.Args, "--dir="+mountSnapshots)
+		container.Args = append(container.Args, "--store-dir="+mountSnapshots)
 		addJobVolume(pod, container, "snapshots", mountSnapshots, corev1.VolumeSource{
 			PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: c.Spec.Snapshots.ClaimName},
 		})

@@ -63,7 +63,7 @@ func snapshotJobSpec(c *v1alpha1.OpenBaoCluster, image, audience string) batchv1
 		"--min-age=" + c.Spec.Snapshots.MinAge.Duration.String(),
 	}
 	for _, key := range c.Spec.KMSKeys {
-		args = append(args, "--key="+KeyPath(key))
+		args = append(args, "--transit-key-path="+KeyPath(key))
 	}
 	spec := newStoreJobSpec(c, RoleSnapshot, image, "snapshot", args)
 	addOpenBaoAccess(c, &spec.Template, ServerName(c), audience)
@@ -110,9 +110,9 @@ func addOpenBaoAccess(c *v1alpha1.OpenBaoCluster, template *corev1.PodTemplateSp
 	pod, container := &template.Spec, &template.Spec.Containers[0]
 	container.Args = append(container.Args,
 		fmt.Sprintf("--address=https://%s:%d", host, PortAPI),
-		"--server-name="+ServerName(c),
+		"--tls-server-name="+ServerName(c),
 		"--ca="+mountTLS+"/ca.crt",
-		"--token=/token/token")
+		"--token-file=/token/token")
 	addJobVolume(pod, container, volumeTLS, mountTLS, newCAVolumeSource(TLSSecretName(c)))
 	token := &corev1.ServiceAccountTokenProjection{Audience: audience, Path: "token", ExpirationSeconds: new(int64(3600))}
 	addJobVolume(pod, container, "token", "/token", corev1.VolumeSource{Projected: &corev1.ProjectedVolumeSource{

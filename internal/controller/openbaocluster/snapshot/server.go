@@ -18,7 +18,8 @@ type Server struct {
 	// Address is the URL of any node or of the Service. The server's certificate must be valid for
 	// ServerName and chain to the PEM bundle in CAFile.
 	Address, ServerName, CAFile string
-	// TokenFile contains the ServiceAccount token for Role in the auth method at Mount.
+	// TokenFile contains the ServiceAccount token for Role in the auth method at Mount, a path that
+	// starts with auth/.
 	TokenFile, Mount, Role string
 }
 
@@ -51,7 +52,7 @@ func (s Server) newLeaderClient(ctx context.Context) (*api.Client, *api.HealthRe
 	if !clusterIDPattern.MatchString(health.ClusterID) {
 		return nil, nil, fmt.Errorf("the leader reported the invalid cluster ID %q", health.ClusterID)
 	}
-	node, err = baoclient.WithInlineAuth(node, "auth/"+s.Mount+"/login",
+	node, err = baoclient.WithInlineAuth(node, s.Mount+"/login",
 		map[string]string{"role": s.Role, "jwt": strings.TrimSpace(string(jwt))})
 	return node, health, err
 }

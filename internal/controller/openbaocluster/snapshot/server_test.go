@@ -32,7 +32,7 @@ func startStandby(t *testing.T, leaderAddress, redirectAddress string) Server {
 	}))
 	t.Cleanup(node.Close)
 	dir := t.TempDir()
-	s := Server{Address: node.URL, CAFile: filepath.Join(dir, "ca.crt"), TokenFile: filepath.Join(dir, "token"), Mount: "jwt", Role: "job"}
+	s := Server{Address: node.URL, CAFile: filepath.Join(dir, "ca.crt"), TokenFile: filepath.Join(dir, "token"), Mount: "auth/jwt", Role: "job"}
 	ca := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: node.Certificate().Raw})
 	if err := errors.Join(os.WriteFile(s.CAFile, ca, 0o600), os.WriteFile(s.TokenFile, []byte("jwt"), 0o600)); err != nil {
 		t.Fatal(err)

@@ -55,12 +55,12 @@ func checkAPIServerUsage(_ context.Context, e *checkEnv) report.Check {
 // because a KMS v2 provider is not called for individual writes.
 func checkAPIServerWrites(ctx context.Context, e *checkEnv) report.Check {
 	if e.opts.APIServerMetrics == "" {
-		return newSkip("pass --api-server-metrics to check whether writes are encrypted")
+		return newSkip("pass --api-server-metrics-file to check whether writes are encrypted")
 	}
 	in, err := openInput(e.opts.APIServerMetrics)
 	if err != nil {
 		return newFailure(reasonMetricsUnreadable, "the metrics file does not exist or cannot be read by "+currentUser(),
-			metricsAdvice+" on standard input with --api-server-metrics -")
+			metricsAdvice+" on standard input with --api-server-metrics-file -")
 	}
 	defer in.Close()
 	snapshot, err := metrics.Parse(in)

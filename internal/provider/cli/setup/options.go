@@ -265,7 +265,7 @@ func (o *Options) Flags() []Flag {
 			Help: "Resources that the API server encrypts"},
 		{Name: "migrate-from", Value: &o.MigrateFrom, savedAs: migrateFromFile, Example: "/etc/kubernetes/enc/enc.yaml",
 			Help: "Path of the existing EncryptionConfiguration, whose providers (including this one) are kept for decryption"},
-		{Name: "report-socket", Value: &o.ReportSocket, field: "server.reportSocketPath", Example: "true",
+		{Name: "serve-report", Value: &o.ReportSocket, field: "server.reportSocketPath", Example: "true",
 			Help: "Serve the node report for the manager, on a socket in " + reportDir},
 		{Name: "metrics-address", Value: &o.MetricsAddress, field: "server.metricsAddress", Example: "127.0.0.1:9081",
 			Help: "host:port of /metrics; empty disables it"},
