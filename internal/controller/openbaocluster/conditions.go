@@ -115,20 +115,34 @@ func (rc *reconciliation) markFalse(conditionType, reason, format string, args .
 	rc.setCondition(conditionType, metav1.ConditionFalse, reason, format, args...)
 }
 
-// summarizeStatus derives the Degraded and Ready conditions from the conditions that the steps set
+// statusSummarizer condenses the results of the steps into the conditions that users watch.
+type statusSummarizer struct {
+	*reconciliation
+	observed       observedState
+	dependents     dependentNodes
+	upgradeBlocked error
+}
+
+func newStatusSummarizer(
+	rc *reconciliation, observed observedState, dependents dependentNodes, upgradeBlocked error,
+) *statusSummarizer {
+	return &statusSummarizer{reconciliation: rc, observed: observed, dependents: dependents, upgradeBlocked: upgradeBlocked}
+}
+
+// summarize derives the Degraded and Ready conditions from the conditions that the steps set
 // and from the error that they returned.
-func (rc *reconciliation) summarizeStatus(reconcileErr error) {
-	status := &rc.cluster.Status
-	status.ObservedGeneration = rc.cluster.Generation
-	status.ClusterID = cmp.Or(rc.observed.clusterID, status.ClusterID)
+func (s *statusSummarizer) summarize(reconcileErr error) {
+	status := &s.cluster.Status
+	status.ObservedGeneration = s.cluster.Generation
+	status.ClusterID = cmp.Or(s.observed.clusterID, status.ClusterID)
 	for _, conditionType := range requiredConditions {
 		if findCondition(status.Conditions, conditionType).Status == "" {
-			rc.setCondition(conditionType, metav1.ConditionUnknown, reasonPending, "The controller has not evaluated this condition yet.")
+			s.setCondition(conditionType, metav1.ConditionUnknown, reasonPending, "The controller has not evaluated this condition yet.")
 		}
 	}
 	worst := mostSevereCondition(status.Conditions)
-	rc.setDegradedCondition(worst, reconcileErr)
-	rc.setReadyCondition(worst, reconcileErr)
+	s.setDegradedCondition(worst, reconcileErr)
+	s.setReadyCondition(worst, reconcileErr)
 }
 
 // mostSevereCondition returns the first step condition that requires manual intervention, otherwise
@@ -150,54 +164,54 @@ func mostSevereCondition(conditions []metav1.Condition) metav1.Condition {
 	return worst
 }
 
-func (rc *reconciliation) setDegradedCondition(worst metav1.Condition, reconcileErr error) {
-	previous := findCondition(rc.cluster.Status.Conditions, v1alpha1.ConditionDegraded)
-	electionStalled := worst.Reason == reasonNoLeader && rc.now().Sub(worst.LastTransitionTime.Time) > electionGracePeriod
-	stalled := rc.findStalledCondition()
+func (s *statusSummarizer) setDegradedCondition(worst metav1.Condition, reconcileErr error) {
+	previous := findCondition(s.cluster.Status.Conditions, v1alpha1.ConditionDegraded)
+	electionStalled := worst.Reason == reasonNoLeader && s.now().Sub(worst.LastTransitionTime.Time) > electionGracePeriod
+	stalled := s.findStalledCondition()
 	switch {
 	case reconcileErr != nil:
-		rc.markTrue(v1alpha1.ConditionDegraded, reasonFailed, "%s", formatError(reconcileErr))
+		s.markTrue(v1alpha1.ConditionDegraded, reasonFailed, "%s", formatError(reconcileErr))
 	case requiresIntervention[worst.Reason] || electionStalled:
-		rc.markTrue(v1alpha1.ConditionDegraded, worst.Reason, "%s", worst.Message)
-	case rc.upgradeBlocked != nil:
-		rc.markTrue(v1alpha1.ConditionDegraded, reasonUpgradeBlocked, "%s.", capitalize(rc.upgradeBlocked.Error()))
+		s.markTrue(v1alpha1.ConditionDegraded, worst.Reason, "%s", worst.Message)
+	case s.upgradeBlocked != nil:
+		s.markTrue(v1alpha1.ConditionDegraded, reasonUpgradeBlocked, "%s.", capitalize(s.upgradeBlocked.Error()))
 	case stalled != nil:
-		rc.markStalled(stalled)
-	case len(rc.dependents.names) > 0:
-		rc.markTrue(v1alpha1.ConditionDegraded, reasonCircularDependency,
+		s.markStalled(stalled)
+	case len(s.dependents.names) > 0:
+		s.markTrue(v1alpha1.ConditionDegraded, reasonCircularDependency,
 			"This OpenBao stores the KMS keys of the Kubernetes cluster that hosts it: the provider on %s uses "+
 				"it. After a full outage, neither could start without the other. Move this OpenBao to another "+
 				"cluster, or configure the provider to use a different OpenBao.",
-			strings.Join(rc.dependents.names, ", "))
-	case !rc.dependents.known && previous.Reason == reasonCircularDependency:
+			strings.Join(s.dependents.names, ", "))
+	case !s.dependents.known && previous.Reason == reasonCircularDependency:
 		// Keep the warning until the node reports can be read again.
-		rc.markTrue(v1alpha1.ConditionDegraded, previous.Reason, "%s", previous.Message)
+		s.markTrue(v1alpha1.ConditionDegraded, previous.Reason, "%s", previous.Message)
 	default:
-		rc.markFalse(v1alpha1.ConditionDegraded, reasonAsExpected, "No manual intervention is required.")
+		s.markFalse(v1alpha1.ConditionDegraded, reasonAsExpected, "No manual intervention is required.")
 	}
 }
 
 // setReadyCondition sets Ready and shortens the requeue interval while the cluster is converging.
-func (rc *reconciliation) setReadyCondition(worst metav1.Condition, reconcileErr error) {
-	c := rc.cluster
+func (s *statusSummarizer) setReadyCondition(worst metav1.Condition, reconcileErr error) {
+	c := s.cluster
 	switch {
 	case c.Spec.Paused:
-		rc.markFalse(v1alpha1.ConditionReady, reasonPaused,
+		s.markFalse(v1alpha1.ConditionReady, reasonPaused,
 			"Reconciliation, including certificate renewal, is paused. Unset spec.paused to resume it.")
 	case reconcileErr != nil:
-		rc.markFalse(v1alpha1.ConditionReady, reasonFailed, "%s", formatError(reconcileErr))
+		s.markFalse(v1alpha1.ConditionReady, reasonFailed, "%s", formatError(reconcileErr))
 	case worst.Type != "":
-		rc.markFalse(v1alpha1.ConditionReady, worst.Reason, "%s", worst.Message)
+		s.markFalse(v1alpha1.ConditionReady, worst.Reason, "%s", worst.Message)
 		// Back off, because a long-lasting problem probably needs an external fix.
-		notReadyFor := rc.now().Sub(rc.observed.lastProgressTime(findCondition(c.Status.Conditions, v1alpha1.ConditionReady)))
-		rc.requeueAfter = max(pollInterval, min(notReadyFor/10, resyncInterval/2))
-	case rc.writer.Changed || rc.observed.voters != nil && !isStatusCurrent(rc.observed.voters):
-		rc.requeueSoon()
-		rc.markFalse(v1alpha1.ConditionReady, reasonProgressing, "Waiting for the applied changes to take effect.")
+		notReadyFor := s.now().Sub(s.observed.lastProgressTime(findCondition(c.Status.Conditions, v1alpha1.ConditionReady)))
+		s.requeueAfter = max(pollInterval, min(notReadyFor/10, resyncInterval/2))
+	case s.writer.Changed || s.observed.voters != nil && !isStatusCurrent(s.observed.voters):
+		s.requeueSoon()
+		s.markFalse(v1alpha1.ConditionReady, reasonProgressing, "Waiting for the applied changes to take effect.")
 	case c.Status.Upgrade != nil:
-		rc.markFalse(v1alpha1.ConditionReady, reasonProgressing, "An upgrade is in progress; see status.upgrade.")
+		s.markFalse(v1alpha1.ConditionReady, reasonProgressing, "An upgrade is in progress; see status.upgrade.")
 	default:
-		rc.markTrue(v1alpha1.ConditionReady, reasonReady, "OpenBao %s is ready: %s voters are healthy.", c.Status.Version, c.Status.Summary)
+		s.markTrue(v1alpha1.ConditionReady, reasonReady, "OpenBao %s is ready: %s voters are healthy.", c.Status.Version, c.Status.Summary)
 	}
 }
 

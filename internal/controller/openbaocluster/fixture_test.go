@@ -72,3 +72,7 @@ func (rc *reconciliation) rolloutPlanner() *rolloutPlanner {
 func (rc *reconciliation) objects() *objectReconciler {
 	return newObjectReconciler(rc, rc.observed, rc.revisions, rc.restartsBlocked)
 }
+
+func (rc *reconciliation) summarizeStatus(err error) {
+	newStatusSummarizer(rc, rc.observed, dependentNodes{}, rc.upgradeBlocked).summarize(err)
+}

@@ -109,8 +109,6 @@ type reconciliation struct {
 	observed observedState
 	// tls is the result of the tlsReconciler.
 	tls tlsState
-	// dependents is set by observe.
-	dependents dependentNodes
 	// initPhase is set by reconcileWorkloads.
 	initPhase initPhase
 	// upgradeBlocked is set by reconcileWorkloads if the version in the spec cannot be rolled out.
@@ -155,11 +153,12 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 		}
 	}
 	before := c.DeepCopy()
+	dependents := rc.detectCircularDependency(ctx)
 	err := rc.runSteps(ctx)
 	if apierrors.IsConflict(err) { // Retry with fresh objects.
 		return reconcile.Result{RequeueAfter: pollInterval}, nil
 	}
-	rc.summarizeStatus(err)
+	newStatusSummarizer(rc, rc.observed, dependents, rc.upgradeBlocked).summarize(err)
 	if err := errors.Join(err, rc.updateStatus(ctx, before)); err != nil {
 		return reconcile.Result{}, err
 	}
@@ -169,7 +168,6 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 // runSteps runs the reconciliation steps in order. From reconcileTLS on, errors are collected, so
 // that a failed step does not block the steps that do not depend on it.
 func (rc *reconciliation) runSteps(ctx context.Context) error {
-	rc.dependents = rc.detectCircularDependency(ctx)
 	workloads, err := rc.observe(ctx)
 	if rc.observed = (observedState{workloadState: workloads}); err != nil {
 		return err

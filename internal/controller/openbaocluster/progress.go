@@ -13,8 +13,8 @@ import (
 const defaultProgressDeadline = 10 * time.Minute
 
 // progressDeadline returns how long any wait may last before the cluster becomes Degraded.
-func (rc *reconciliation) progressDeadline() time.Duration {
-	return cmp.Or(time.Duration(rc.cluster.Spec.ProgressDeadlineSeconds)*time.Second, defaultProgressDeadline)
+func (s *statusSummarizer) progressDeadline() time.Duration {
+	return cmp.Or(time.Duration(s.cluster.Spec.ProgressDeadlineSeconds)*time.Second, defaultProgressDeadline)
 }
 
 // isWaiting reports whether c is a step condition that keeps the cluster from being Ready.
@@ -25,13 +25,13 @@ func isWaiting(c metav1.Condition) bool {
 // findStalledCondition returns the first step condition that has been waiting for longer than the
 // progress deadline, or nil. It prefers a False condition, because an Unknown one is usually a
 // consequence.
-func (rc *reconciliation) findStalledCondition() *metav1.Condition {
-	if rc.cluster.Spec.Paused {
+func (s *statusSummarizer) findStalledCondition() *metav1.Condition {
+	if s.cluster.Spec.Paused {
 		return nil
 	}
 	for _, status := range []metav1.ConditionStatus{metav1.ConditionFalse, metav1.ConditionUnknown} {
-		for _, c := range rc.cluster.Status.Conditions {
-			if c.Status == status && isWaiting(c) && rc.now().Sub(rc.observed.lastProgressTime(c)) > rc.progressDeadline() {
+		for _, c := range s.cluster.Status.Conditions {
+			if c.Status == status && isWaiting(c) && s.now().Sub(s.observed.lastProgressTime(c)) > s.progressDeadline() {
 				return &c
 			}
 		}
@@ -51,7 +51,7 @@ func (w workloadState) lastProgressTime(c metav1.Condition) time.Time {
 	return latest
 }
 
-func (rc *reconciliation) markStalled(c *metav1.Condition) {
-	rc.markTrue(v1alpha1.ConditionDegraded, reasonProgressDeadlineExceeded,
-		"%s has made no progress for %s (%s): %s See docs/openbao/troubleshoot.md.", c.Type, rc.progressDeadline(), c.Reason, c.Message)
+func (s *statusSummarizer) markStalled(c *metav1.Condition) {
+	s.markTrue(v1alpha1.ConditionDegraded, reasonProgressDeadlineExceeded,
+		"%s has made no progress for %s (%s): %s See docs/openbao/troubleshoot.md.", c.Type, s.progressDeadline(), c.Reason, c.Message)
 }
