@@ -11,26 +11,26 @@ import (
 // reconcileAutopilot writes spec.autopilot to OpenBao unless an upgrade is in progress or there is
 // no leader. It includes the defaults, because OpenBao ignores zero values and a customized setting
 // could otherwise never be reset.
-func (rc *reconciliation) reconcileAutopilot(ctx context.Context, connector *connector, observed observedState) error {
-	if rc.cluster.Status.Upgrade != nil {
+func (sc *clusterScope) reconcileAutopilot(ctx context.Context, connector *connector, observed observedState) error {
+	if sc.cluster.Status.Upgrade != nil {
 		return nil
 	}
 	if observed.raft == nil {
-		rc.requeueSoon()
+		sc.requeueSoon()
 		return nil
 	}
 	leader, err := connector.newLeaderClient(ctx, observed)
 	if err != nil {
 		return err
 	}
-	spec := rc.cluster.Spec.Autopilot
+	spec := sc.cluster.Spec.Autopilot
 	desired := api.AutopilotConfig{
-		CleanupDeadServers:             spec.CleanupDeadServers && rc.cluster.Spec.Replicas >= 3,
+		CleanupDeadServers:             spec.CleanupDeadServers && sc.cluster.Spec.Replicas >= 3,
 		DeadServerLastContactThreshold: spec.DeadServerLastContactThreshold.Duration,
 		LastContactThreshold:           spec.LastContactThreshold.Duration,
 		ServerStabilizationTime:        spec.ServerStabilizationTime.Duration,
 		MaxTrailingLogs:                uint64(spec.MaxTrailingLogs),
-		MinQuorum:                      uint(rc.cluster.Spec.Replicas),
+		MinQuorum:                      uint(sc.cluster.Spec.Replicas),
 	}
 	actual, err := leader.Sys().RaftAutopilotConfigurationWithContext(ctx)
 	if err != nil {

@@ -30,7 +30,7 @@ const (
 
 // backupFixture is a cluster with snapshots, one KMS key, a manual clock and a simulated leader.
 type backupFixture struct {
-	*reconciliation
+	*testReconciliation
 	t     *testing.T
 	clock time.Time
 	// responses maps an OpenBao API path to a response body, or to an HTTP status code.
@@ -42,7 +42,7 @@ func newBackupFixture(t *testing.T, objects ...client.Object) *backupFixture {
 	c.Spec.Snapshots = &v1alpha1.Snapshots{ClaimName: "backups"}
 	c.Spec.KMSKeys = []v1alpha1.KMSKey{{MountPath: "transit", KeyName: "a"}}
 	// Conditions use the real time, so the clock starts in the future.
-	f := &backupFixture{reconciliation: newTestReconciliation(t, c, objects...), t: t, clock: time.Now().Add(time.Hour)}
+	f := &backupFixture{testReconciliation: newTestReconciliation(t, c, objects...), t: t, clock: time.Now().Add(time.Hour)}
 	f.now = func() time.Time { return f.clock }
 	f.stubToken()
 	token := f.tokenSource.tokens[f.audience()]

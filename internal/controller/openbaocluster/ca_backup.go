@@ -125,14 +125,14 @@ func (in *initializer) restoreCA(ctx context.Context, pod string) error {
 }
 
 // recoverCA overwrites the CA Secret. The next reconciliation reissues the serving certificate.
-func (rc *reconciliation) recoverCA(ctx context.Context, backup caBackup, clusterID string) error {
-	name := render.CASecretName(rc.cluster)
-	if err := rc.applySecret(ctx, name, corev1.SecretTypeTLS, backup.Secret, nil); err != nil {
+func (sc *clusterScope) recoverCA(ctx context.Context, backup caBackup, clusterID string) error {
+	name := render.CASecretName(sc.cluster)
+	if err := sc.applySecret(ctx, name, corev1.SecretTypeTLS, backup.Secret, nil); err != nil {
 		return err
 	}
-	secret, err := rc.getSecretOrEmpty(ctx, name)
+	secret, err := sc.getSecretOrEmpty(ctx, name)
 	if err != nil {
 		return err
 	}
-	return rc.writer.Annotate(ctx, secret, annotationCAClusterID, clusterID)
+	return sc.writer.Annotate(ctx, secret, annotationCAClusterID, clusterID)
 }

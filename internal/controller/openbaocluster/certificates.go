@@ -48,12 +48,12 @@ func (t tlsState) withEffectiveSecret(c *v1alpha1.OpenBaoCluster) *v1alpha1.Open
 
 // tlsReconciler manages the serving certificate and the CA that issues it.
 type tlsReconciler struct {
-	*reconciliation
+	*clusterScope
 	observed workloadState
 }
 
-func newTLSReconciler(rc *reconciliation, observed workloadState) *tlsReconciler {
-	return &tlsReconciler{reconciliation: rc, observed: observed}
+func newTLSReconciler(sc *clusterScope, observed workloadState) *tlsReconciler {
+	return &tlsReconciler{clusterScope: sc, observed: observed}
 }
 
 // reconcile issues or validates the serving certificate, sets the TLSReady condition and notifies
@@ -127,8 +127,8 @@ func (r *tlsReconciler) loadPreviousTLSSecrets(ctx context.Context, data map[str
 	return tls, nil
 }
 
-// reconcileExternalCertificate validates the TLS Secret without modifying it. It returns the Secret's
-// data, or nil if that is unusable.
+// reconcileExternalCertificate validates the TLS Secret without modifying it. It returns the
+// Secret's data, or nil if that is unusable.
 func (r *tlsReconciler) reconcileExternalCertificate(ctx context.Context) (map[string][]byte, error) {
 	name := render.TLSSecretName(r.cluster)
 	secret, err := r.getSecret(ctx, name)
@@ -208,9 +208,9 @@ func (r *tlsReconciler) reconcileManagedCertificate(ctx context.Context) (map[st
 
 // getSecretOrEmpty returns the named Secret, or an empty one if it does not exist. It bypasses the
 // cache, because applying a stale CA Secret would undo recoverCA.
-func (rc *reconciliation) getSecretOrEmpty(ctx context.Context, name string) (*corev1.Secret, error) {
+func (sc *clusterScope) getSecretOrEmpty(ctx context.Context, name string) (*corev1.Secret, error) {
 	s := &corev1.Secret{}
-	err := rc.apiReader.Get(ctx, objectKey(rc.cluster.Namespace, name), s)
+	err := sc.apiReader.Get(ctx, objectKey(sc.cluster.Namespace, name), s)
 	if apierrors.IsNotFound(err) {
 		return &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Name: name}}, nil
 	}
@@ -221,12 +221,12 @@ func (rc *reconciliation) getSecretOrEmpty(ctx context.Context, name string) (*c
 }
 
 // applySecret creates or updates a Secret that outlives the OpenBaoCluster.
-func (rc *reconciliation) applySecret(
+func (sc *clusterScope) applySecret(
 	ctx context.Context, name string, secretType corev1.SecretType, content map[string][]byte, annotations map[string]string,
 ) error {
-	return rc.writer.ApplyRetained(ctx, &corev1.Secret{
+	return sc.writer.ApplyRetained(ctx, &corev1.Secret{
 		TypeMeta:   metav1.TypeMeta{APIVersion: "v1", Kind: "Secret"},
-		ObjectMeta: metav1.ObjectMeta{Name: name, Namespace: rc.cluster.Namespace, Labels: render.Labels(rc.cluster), Annotations: annotations},
+		ObjectMeta: metav1.ObjectMeta{Name: name, Namespace: sc.cluster.Namespace, Labels: render.Labels(sc.cluster), Annotations: annotations},
 		Type:       secretType, Data: content,
 	})
 }

@@ -223,9 +223,9 @@ func TestCARotationRequestIsProcessedOnce(t *testing.T) {
 // Pods that still mount the previous Secret remain trusted when the rotation annotation is invalid
 // and when the cluster is paused.
 func TestPreviousTLSSecretRemainsTrusted(t *testing.T) {
-	for name, step := range map[string]func(*reconciliation, context.Context) error{
-		"invalid rotation delay": (*reconciliation).reconcileTLS,
-		"paused":                 (*reconciliation).reconcilePaused,
+	for name, step := range map[string]func(*testReconciliation, context.Context) error{
+		"invalid rotation delay": (*testReconciliation).reconcileTLS,
+		"paused":                 (*testReconciliation).reconcilePausedTLS,
 	} {
 		t.Run(name, func(t *testing.T) {
 			caSecret, serving := issueCertificate(t)

@@ -19,8 +19,8 @@ type dependentNodes struct {
 }
 
 // detectCircularDependency finds the dependent Nodes in the cached KMSNodeReports.
-func (rc *reconciliation) detectCircularDependency(ctx context.Context) dependentNodes {
-	informer, err := rc.reports.GetInformer(ctx, &v1alpha1.KMSNodeReport{}, cache.BlockUntilSynced(false))
+func (sc *clusterScope) detectCircularDependency(ctx context.Context) dependentNodes {
+	informer, err := sc.reports.GetInformer(ctx, &v1alpha1.KMSNodeReport{}, cache.BlockUntilSynced(false))
 	if meta.IsNoMatchError(err) { // The optional node reporters are not installed.
 		return dependentNodes{known: true}
 	}
@@ -28,10 +28,10 @@ func (rc *reconciliation) detectCircularDependency(ctx context.Context) dependen
 		return dependentNodes{}
 	}
 	reports := &v1alpha1.KMSNodeReportList{}
-	if err := rc.reports.List(ctx, reports); err != nil {
+	if err := sc.reports.List(ctx, reports); err != nil {
 		return dependentNodes{}
 	}
-	clusterIDHash := identity.Hash(rc.cluster.Status.ClusterID)
+	clusterIDHash := identity.Hash(sc.cluster.Status.ClusterID)
 	var nodes []string
 	for _, r := range reports.Items {
 		if r.Status.Report != nil && r.Status.Report.OpenBaoClusterIDHash == clusterIDHash && r.IsOwnedByNode() {

@@ -96,37 +96,37 @@ func findCondition(conditions []metav1.Condition, conditionType string) metav1.C
 	return metav1.Condition{Type: conditionType}
 }
 
-func (rc *reconciliation) setCondition(conditionType string, status metav1.ConditionStatus, reason, format string, args ...any) {
+func (sc *clusterScope) setCondition(conditionType string, status metav1.ConditionStatus, reason, format string, args ...any) {
 	message := abbreviate(fmt.Sprintf(format, args...), maxConditionBytes)
-	meta.SetStatusCondition(&rc.cluster.Status.Conditions, metav1.Condition{
-		Type: conditionType, Status: status, Reason: reason, Message: message, ObservedGeneration: rc.cluster.Generation,
+	meta.SetStatusCondition(&sc.cluster.Status.Conditions, metav1.Condition{
+		Type: conditionType, Status: status, Reason: reason, Message: message, ObservedGeneration: sc.cluster.Generation,
 	})
 }
 
-func (rc *reconciliation) removeCondition(conditionType string) {
-	meta.RemoveStatusCondition(&rc.cluster.Status.Conditions, conditionType)
+func (sc *clusterScope) removeCondition(conditionType string) {
+	meta.RemoveStatusCondition(&sc.cluster.Status.Conditions, conditionType)
 }
 
-func (rc *reconciliation) markTrue(conditionType, reason, format string, args ...any) {
-	rc.setCondition(conditionType, metav1.ConditionTrue, reason, format, args...)
+func (sc *clusterScope) markTrue(conditionType, reason, format string, args ...any) {
+	sc.setCondition(conditionType, metav1.ConditionTrue, reason, format, args...)
 }
 
-func (rc *reconciliation) markFalse(conditionType, reason, format string, args ...any) {
-	rc.setCondition(conditionType, metav1.ConditionFalse, reason, format, args...)
+func (sc *clusterScope) markFalse(conditionType, reason, format string, args ...any) {
+	sc.setCondition(conditionType, metav1.ConditionFalse, reason, format, args...)
 }
 
 // statusSummarizer condenses the results of the steps into the conditions that users watch.
 type statusSummarizer struct {
-	*reconciliation
+	*clusterScope
 	observed       observedState
 	dependents     dependentNodes
 	upgradeBlocked error
 }
 
 func newStatusSummarizer(
-	rc *reconciliation, observed observedState, dependents dependentNodes, upgradeBlocked error,
+	sc *clusterScope, observed observedState, dependents dependentNodes, upgradeBlocked error,
 ) *statusSummarizer {
-	return &statusSummarizer{reconciliation: rc, observed: observed, dependents: dependents, upgradeBlocked: upgradeBlocked}
+	return &statusSummarizer{clusterScope: sc, observed: observed, dependents: dependents, upgradeBlocked: upgradeBlocked}
 }
 
 // summarize derives the Degraded and Ready conditions from the conditions that the steps set

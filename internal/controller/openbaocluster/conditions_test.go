@@ -19,10 +19,8 @@ func TestDegradedOnlyAfterElectionGracePeriod(t *testing.T) {
 		10 * time.Second: metav1.ConditionFalse,
 		5 * time.Minute:  metav1.ConditionTrue,
 	} {
-		rc := &reconciliation{
-			Reconciler: &Reconciler{now: func() time.Time { return time.Now().Add(since) }},
-			cluster:    &v1alpha1.OpenBaoCluster{},
-		}
+		rc := newOfflineReconciliation(&v1alpha1.OpenBaoCluster{})
+		rc.now = func() time.Time { return time.Now().Add(since) }
 		for _, conditionType := range requiredConditions {
 			rc.markTrue(conditionType, reasonReady, "")
 		}
@@ -47,7 +45,8 @@ func TestFormatErrorRemovesLocalAddress(t *testing.T) {
 
 // A paused cluster has no step message, so the condition needs a default one.
 func TestRaftStatusOfPausedClusterWithoutLeader(t *testing.T) {
-	rc := &reconciliation{cluster: &v1alpha1.OpenBaoCluster{}, tls: tlsState{data: map[string][]byte{}}}
+	rc := newOfflineReconciliation(&v1alpha1.OpenBaoCluster{})
+	rc.tls.data = map[string][]byte{}
 	rc.setRaftStatus(rc.observed, rc.tls, decide.Step{Converged: true})
 	rc.expectCondition(t, v1alpha1.ConditionRaftHealthy, metav1.ConditionUnknown, reasonNoLeader, "Raft")
 }
@@ -77,13 +76,13 @@ func TestAvailableConditionExplainsUnreadyPods(t *testing.T) {
 
 // Before the first restart of a rollout, all nodes are healthy but outdated.
 func TestNotReadyWhileChangeIsPending(t *testing.T) {
-	for name, change := range map[string]func(*reconciliation){
-		"no change":           func(*reconciliation) {},
-		"upgrade in progress": func(rc *reconciliation) { rc.cluster.Status.Upgrade = &v1alpha1.UpgradeStatus{} },
-		"stale StatefulSet status": func(rc *reconciliation) {
+	for name, change := range map[string]func(*testReconciliation){
+		"no change":           func(*testReconciliation) {},
+		"upgrade in progress": func(rc *testReconciliation) { rc.cluster.Status.Upgrade = &v1alpha1.UpgradeStatus{} },
+		"stale StatefulSet status": func(rc *testReconciliation) {
 			rc.observed.voters = &appsv1.StatefulSet{ObjectMeta: metav1.ObjectMeta{Generation: 2}}
 		},
-		"object applied": func(rc *reconciliation) {
+		"object applied": func(rc *testReconciliation) {
 			if err := rc.writer.Apply(t.Context(), render.InitConfigMap(rc.cluster, render.DesiredState{})); err != nil {
 				t.Fatal(err)
 			}
@@ -111,7 +110,7 @@ func TestPausedClusterReportsHealthyRaft(t *testing.T) {
 	if err := rc.client.Create(t.Context(), &corev1.Secret{ObjectMeta: namedMeta("bao-tls"), Data: rc.tls.data}); err != nil {
 		t.Fatal(err)
 	}
-	if err := rc.reconcilePaused(t.Context()); err != nil {
+	if _, err := rc.reconcilePaused(t.Context(), rc.observed.workloadState); err != nil {
 		t.Fatal(err)
 	}
 	rc.expectCondition(t, v1alpha1.ConditionRaftHealthy, metav1.ConditionTrue, reasonVotersHealthy)

@@ -2,11 +2,17 @@
 // once and then reconciles it. Only the openbao command of bao-kms-manager and tests may import
 // this package. See docs/design/openbao-cluster.md.
 //
-// A reconciliation observes the cluster, runs the steps in openbaocluster_controller.go in order
-// and summarizes the status. Package decide chooses the next membership change, package render
-// builds the desired objects, and package apply performs every Kubernetes write except the status
-// update. A reconciliation acts on at most one voter and keeps no progress in memory, so the
-// controller can restart at any time.
+// A reconciliation observes the cluster, runs the steps in steps.go in order and summarizes the
+// status. Package decide chooses the next membership change, package render builds the desired
+// objects, and package apply performs every Kubernetes write except the status update. A
+// reconciliation acts on at most one voter and keeps no progress in memory, so the controller can
+// restart at any time.
+//
+// A step, such as tlsReconciler, initializer, backupReconciler or sealReconciler, receives its
+// inputs as arguments and returns its result. Its fields never change after construction, which
+// test/architecture checks. The steps share only a clusterScope, which holds the clients and
+// collects the outputs. A step may read cluster.Status, because the status is persistent: a field
+// that no step has updated yet has its value from the previous reconciliation.
 //
 // The safety invariants of the design are enforced as follows:
 //

@@ -31,43 +31,43 @@ func canDeleteVolumes(c *v1alpha1.OpenBaoCluster) bool {
 
 // reconcileFinalizer adds or removes the finalizer. It never adds it to a terminating object, which
 // the API server would reject.
-func (rc *reconciliation) reconcileFinalizer(ctx context.Context, desired bool) error {
-	if desired == slices.Contains(rc.cluster.Finalizers, finalizer) || desired && !rc.cluster.DeletionTimestamp.IsZero() {
+func (sc *clusterScope) reconcileFinalizer(ctx context.Context, desired bool) error {
+	if desired == slices.Contains(sc.cluster.Finalizers, finalizer) || desired && !sc.cluster.DeletionTimestamp.IsZero() {
 		return nil
 	}
-	finalizers := slices.DeleteFunc(slices.Clone(rc.cluster.Finalizers), func(f string) bool { return f == finalizer })
+	finalizers := slices.DeleteFunc(slices.Clone(sc.cluster.Finalizers), func(f string) bool { return f == finalizer })
 	if desired {
 		finalizers = append(finalizers, finalizer)
 	}
-	return rc.writer.Merge(ctx, rc.cluster, map[string]any{"metadata": map[string]any{"finalizers": finalizers}})
+	return sc.writer.Merge(ctx, sc.cluster, map[string]any{"metadata": map[string]any{"finalizers": finalizers}})
 }
 
 // reconcileDelete finalizes a terminating cluster and reports whether teardown has started. If it
 // has not, normal reconciliation must continue: another finalizer can delay the deletion
 // indefinitely while the keys are still in use.
-func (rc *reconciliation) reconcileDelete(ctx context.Context) (bool, error) {
-	if slices.Contains(rc.cluster.Finalizers, metav1.FinalizerDeleteDependents) ||
-		slices.Contains(rc.cluster.Finalizers, metav1.FinalizerOrphanDependents) {
+func (sc *clusterScope) reconcileDelete(ctx context.Context) (bool, error) {
+	if slices.Contains(sc.cluster.Finalizers, metav1.FinalizerDeleteDependents) ||
+		slices.Contains(sc.cluster.Finalizers, metav1.FinalizerOrphanDependents) {
 		return true, nil // The garbage collector is deleting or orphaning the dependents.
 	}
-	if !slices.Contains(rc.cluster.Finalizers, finalizer) {
+	if !slices.Contains(sc.cluster.Finalizers, finalizer) {
 		return false, nil
 	}
-	if rc.cluster.Spec.DeletionPolicy != v1alpha1.DeletionDeleteVolumes { // The policy changed after the finalizer was added.
-		return true, rc.reconcileFinalizer(ctx, false)
+	if sc.cluster.Spec.DeletionPolicy != v1alpha1.DeletionDeleteVolumes { // The policy changed after the finalizer was added.
+		return true, sc.reconcileFinalizer(ctx, false)
 	}
-	if !canDeleteVolumes(rc.cluster) {
-		rc.recorder.Eventf(rc.cluster, nil, corev1.EventTypeWarning, "DeletionNotConfirmed", "Delete",
+	if !canDeleteVolumes(sc.cluster) {
+		sc.recorder.Eventf(sc.cluster, nil, corev1.EventTypeWarning, "DeletionNotConfirmed", "Delete",
 			"The cluster stores KMS keys, so it keeps running. Set spec.deletionPolicy to Retain to keep its volumes, "+
-				"or annotate it with %s=%s to destroy them.", annotationConfirmDeletion, rc.cluster.Name)
+				"or annotate it with %s=%s to destroy them.", annotationConfirmDeletion, sc.cluster.Name)
 		return false, nil
 	}
-	observed, err := rc.observe(ctx)
+	observed, err := sc.observe(ctx)
 	if err != nil {
 		return true, err
 	}
-	for _, name := range []string{render.VotersName(rc.cluster), render.ReadReplicasName(rc.cluster)} {
-		if err := rc.deleteIfOwned(ctx, &appsv1.StatefulSet{}, name); err != nil {
+	for _, name := range []string{render.VotersName(sc.cluster), render.ReadReplicasName(sc.cluster)} {
+		if err := sc.deleteIfOwned(ctx, &appsv1.StatefulSet{}, name); err != nil {
 			return true, err
 		}
 	}
@@ -75,23 +75,23 @@ func (rc *reconciliation) reconcileDelete(ctx context.Context) (bool, error) {
 		return true, nil
 	}
 	for _, pvc := range observed.pvcs {
-		if err := rc.deleteVolume(ctx, pvc); err != nil {
+		if err := sc.deleteVolume(ctx, pvc); err != nil {
 			return true, err
 		}
 	}
-	for _, name := range []string{render.CASecretName(rc.cluster), render.TLSSecretName(rc.cluster), render.RootTokenSecretName(rc.cluster)} {
-		if err := rc.deleteIfOwned(ctx, &corev1.Secret{}, name); err != nil {
+	for _, name := range []string{render.CASecretName(sc.cluster), render.TLSSecretName(sc.cluster), render.RootTokenSecretName(sc.cluster)} {
+		if err := sc.deleteIfOwned(ctx, &corev1.Secret{}, name); err != nil {
 			return true, err
 		}
 	}
-	return true, rc.reconcileFinalizer(ctx, false)
+	return true, sc.reconcileFinalizer(ctx, false)
 }
 
 // deleteIfOwned deletes the named object of o's type if it exists and belongs to the cluster.
-func (rc *reconciliation) deleteIfOwned(ctx context.Context, o client.Object, name string) error {
-	err := rc.client.Get(ctx, objectKey(rc.cluster.Namespace, name), o)
-	if err == nil && rc.writer.Owns(o) {
-		err = rc.writer.Delete(ctx, o)
+func (sc *clusterScope) deleteIfOwned(ctx context.Context, o client.Object, name string) error {
+	err := sc.client.Get(ctx, objectKey(sc.cluster.Namespace, name), o)
+	if err == nil && sc.writer.Owns(o) {
+		err = sc.writer.Delete(ctx, o)
 	}
 	if client.IgnoreNotFound(err) != nil {
 		return fmt.Errorf("deleting %s: %w", name, err)

@@ -23,7 +23,7 @@ import (
 )
 
 // expectCondition checks a condition's status and reason, and that its message contains all details.
-func (rc *reconciliation) expectCondition(
+func (rc *testReconciliation) expectCondition(
 	t *testing.T, conditionType string, status metav1.ConditionStatus, reason string, details ...string,
 ) {
 	t.Helper()
@@ -39,7 +39,7 @@ func (rc *reconciliation) expectCondition(
 }
 
 // serveOpenBao routes the connections to all OpenBao pods to handler.
-func (rc *reconciliation) serveOpenBao(t *testing.T, handler http.HandlerFunc) {
+func (rc *testReconciliation) serveOpenBao(t *testing.T, handler http.HandlerFunc) {
 	t.Helper()
 	_, rc.tls.data = issueCertificate(t)
 	pair, err := tls.X509KeyPair(rc.tls.data[certs.Cert], rc.tls.data[certs.Key])
@@ -56,7 +56,7 @@ func (rc *reconciliation) serveOpenBao(t *testing.T, handler http.HandlerFunc) {
 }
 
 // stubOpenBao makes each pod respond to every request with the body that respond returns for it.
-func (rc *reconciliation) stubOpenBao(t *testing.T, respond func(pod string) string) {
+func (rc *testReconciliation) stubOpenBao(t *testing.T, respond func(pod string) string) {
 	t.Helper()
 	rc.serveOpenBao(t, func(w http.ResponseWriter, r *http.Request) {
 		pod, _, _ := strings.Cut(r.Host, ".")
@@ -67,7 +67,7 @@ func (rc *reconciliation) stubOpenBao(t *testing.T, respond func(pod string) str
 type recordedWrite struct{ pod, path, token, body string }
 
 // recordOpenBaoWrites is like serveOpenBao. The returned function lists the write requests so far.
-func (rc *reconciliation) recordOpenBaoWrites(t *testing.T, handler http.HandlerFunc) func() []recordedWrite {
+func (rc *testReconciliation) recordOpenBaoWrites(t *testing.T, handler http.HandlerFunc) func() []recordedWrite {
 	t.Helper()
 	var mu sync.Mutex
 	var writes []recordedWrite

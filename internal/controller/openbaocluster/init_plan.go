@@ -35,9 +35,9 @@ func newInitWait(reason, format string, args ...any) *initWait {
 }
 
 // resetInitCondition sets Initialized to False and discards the failure of any earlier attempt.
-func (rc *reconciliation) resetInitCondition(wait *initWait) {
-	rc.cluster.Status.InitializationFailure = nil
-	rc.markFalse(v1alpha1.ConditionInitialized, wait.reason, "%s", wait.message)
+func (sc *clusterScope) resetInitCondition(wait *initWait) {
+	sc.cluster.Status.InitializationFailure = nil
+	sc.markFalse(v1alpha1.ConditionInitialized, wait.reason, "%s", wait.message)
 }
 
 // initPlan describes how to start a cluster that is uninitialized or has no observed PVCs.
@@ -51,17 +51,34 @@ type initPlan struct {
 
 // initPlanner decides whether a cluster may start, and from which data.
 type initPlanner struct {
-	*reconciliation
+	*clusterScope
 	observed workloadState
 }
 
-func newInitPlanner(rc *reconciliation, observed workloadState) *initPlanner {
-	return &initPlanner{reconciliation: rc, observed: observed}
+func newInitPlanner(sc *clusterScope, observed workloadState) *initPlanner {
+	return &initPlanner{clusterScope: sc, observed: observed}
+}
+
+// reconcilePrerequisites reports whether the cluster is initialized or meets the prerequisites for
+// that. If it does not, the Initialized condition or the error gives the cause.
+func (p *initPlanner) reconcilePrerequisites(ctx context.Context) (bool, error) {
+	if p.cluster.Status.Initialized {
+		return true, nil
+	}
+	blocker, err := p.checkPrerequisites(ctx)
+	if err != nil {
+		return false, err
+	}
+	if blocker != nil {
+		return false, p.reportInitBlocker(ctx, blocker)
+	}
+	return true, nil
 }
 
 // checkPrerequisites returns the first unmet prerequisite of an uninitialized cluster, or nil.
 func (p *initPlanner) checkPrerequisites(ctx context.Context) (*initWait, error) {
-	if _, problem, err := newSealValidator(p.reconciliation, p.observed).checkSeal(ctx); problem != nil || err != nil || p.observed.voters != nil {
+	_, problem, err := newSealValidator(p.clusterScope, p.observed).checkSeal(ctx)
+	if problem != nil || err != nil || p.observed.voters != nil {
 		return problem, err
 	}
 	if problem, err := p.checkAdminCASecret(ctx); problem != nil || err != nil {

@@ -69,32 +69,32 @@ const adminPolicy = `path "*" {
 
 // buildAuthRequests returns the requests that configure the Kubernetes auth method, roles and policies
 // for the controller and its Jobs.
-func (rc *reconciliation) buildAuthRequests(ctx context.Context) ([]render.Request, error) {
-	account, err := rc.tokenSource.serviceAccount(ctx)
+func (sc *clusterScope) buildAuthRequests(ctx context.Context) ([]render.Request, error) {
+	account, err := sc.tokenSource.serviceAccount(ctx)
 	if err != nil {
 		return nil, err
 	}
 	// OpenBao uses the token and CA of its own pod. The configuration contains nothing specific to this
 	// Kubernetes cluster, so it remains valid after a restore into another one.
 	config := map[string]any{"kubernetes_host": "https://kubernetes.default.svc"}
-	role := rc.newRoleRequest
+	role := sc.newRoleRequest
 	return slices.Concat([]render.Request{
 		{Name: "baokms-controller-policy", Path: "sys/policies/acl/" + authMount, Data: map[string]any{"policy": controllerPolicy}},
 		{Name: "baokms-snapshot-policy", Path: "sys/policies/acl/" + snapshotPolicyName, Data: map[string]any{"policy": snapshotPolicy}},
 		{Name: "baokms-approval",
-			Path: "sys/policies/acl/" + approvalPolicyName, Data: map[string]any{"policy": renderApprovalPolicy(rc.managedPolicies())}},
+			Path: "sys/policies/acl/" + approvalPolicyName, Data: map[string]any{"policy": renderApprovalPolicy(sc.managedPolicies())}},
 		{Name: "baokms-controller-login", Path: "sys/auth/" + authMount, Data: map[string]any{"type": "kubernetes"}},
 		{Name: "baokms-controller-issuer", Path: "auth/" + authMount + "/config", Data: config},
 		role("baokms-controller-role", authRole, account, authMount, approvalPolicyName, keysPolicyName, caBackupMount),
-		role("baokms-snapshot-role", render.RoleSnapshot, client.ObjectKeyFromObject(rc.cluster), snapshotPolicyName, keysPolicyName),
-	}, rc.buildBackupRequests(), drill.SetupRequests()), nil
+		role("baokms-snapshot-role", render.RoleSnapshot, client.ObjectKeyFromObject(sc.cluster), snapshotPolicyName, keysPolicyName),
+	}, sc.buildBackupRequests(), drill.SetupRequests()), nil
 }
 
 // newRoleRequest returns the request that creates an auth role for the ServiceAccount subject.
-func (rc *reconciliation) newRoleRequest(request, name string, subject client.ObjectKey, policies ...any) render.Request {
+func (sc *clusterScope) newRoleRequest(request, name string, subject client.ObjectKey, policies ...any) render.Request {
 	return render.Request{Name: request, Path: "auth/" + authMount + "/role/" + name, Data: map[string]any{
 		"bound_service_account_namespaces": []any{subject.Namespace}, "bound_service_account_names": []any{subject.Name},
-		"audience": rc.audience(), "alias_name_source": "serviceaccount_name",
+		"audience": sc.audience(), "alias_name_source": "serviceaccount_name",
 		"token_policies": policies, "token_no_default_policy": true, "token_type": "batch", "token_ttl": "60s",
 	}}
 }
@@ -104,12 +104,12 @@ func newPolicyRequest(name, text string) render.Request {
 }
 
 // buildBackupRequests returns the requests that allow backing up the TLS CA and tracking key versions.
-func (rc *reconciliation) buildBackupRequests() []render.Request {
+func (sc *clusterScope) buildBackupRequests() []render.Request {
 	requests := []render.Request{
 		{Name: "baokms-ca-mount", Path: "sys/mounts/" + caBackupMount, Data: map[string]any{"type": "kv"}},
 		newPolicyRequest(caBackupMount, caBackupPolicy),
 	}
-	if keys := rc.cluster.Spec.KMSKeys; len(keys) > 0 {
+	if keys := sc.cluster.Spec.KMSKeys; len(keys) > 0 {
 		requests = append(requests, newPolicyRequest(keysPolicyName, renderKeysPolicy(keys)))
 	}
 	return requests
@@ -118,17 +118,17 @@ func (rc *reconciliation) buildBackupRequests() []render.Request {
 // buildInitRequests returns all initialization requests in order: controller authentication,
 // administrator authentication and spec.init.requests. A restore replaces the latter two with
 // the role of its Job.
-func (rc *reconciliation) buildInitRequests(ctx context.Context) ([]render.Request, error) {
-	requests, err := rc.buildAuthRequests(ctx)
+func (sc *clusterScope) buildInitRequests(ctx context.Context) ([]render.Request, error) {
+	requests, err := sc.buildAuthRequests(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if rc.cluster.Spec.Init.Restore != nil {
-		role := rc.newRoleRequest("baokms-restore-role", render.RoleRestore, client.ObjectKeyFromObject(rc.cluster), restorePolicyName)
+	if sc.cluster.Spec.Init.Restore != nil {
+		role := sc.newRoleRequest("baokms-restore-role", render.RoleRestore, client.ObjectKeyFromObject(sc.cluster), restorePolicyName)
 		return append(requests, newPolicyRequest(restorePolicyName, restorePolicy), role), nil
 	}
-	if name := rc.cluster.Spec.Init.AdminCASecretName; name != "" {
-		secret, err := rc.getSecret(ctx, name)
+	if name := sc.cluster.Spec.Init.AdminCASecretName; name != "" {
+		secret, err := sc.getSecret(ctx, name)
 		if err != nil {
 			return nil, err
 		}
@@ -139,7 +139,7 @@ func (rc *reconciliation) buildInitRequests(ctx context.Context) ([]render.Reque
 				"certificate": string(secret.Data[certs.CA]), "token_policies": []any{adminMount}, "token_ttl": "1h",
 			}})
 	}
-	for _, r := range rc.cluster.Spec.Init.Requests {
+	for _, r := range sc.cluster.Spec.Init.Requests {
 		var data map[string]any
 		if r.Data != nil {
 			// Unlike encoding/json, this decoder preserves 64-bit integers.

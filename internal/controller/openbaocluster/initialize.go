@@ -17,14 +17,14 @@ import (
 
 // initializer initializes a new cluster, restores a backup, or waits for existing data to unseal.
 type initializer struct {
-	*reconciliation
+	*clusterScope
 	connector *connector
 	observed  observedState
 	phase     initPhase
 }
 
-func newInitializer(rc *reconciliation, connector *connector, observed observedState, phase initPhase) *initializer {
-	return &initializer{reconciliation: rc, connector: connector, observed: observed, phase: phase}
+func newInitializer(sc *clusterScope, connector *connector, observed observedState, phase initPhase) *initializer {
+	return &initializer{clusterScope: sc, connector: connector, observed: observed, phase: phase}
 }
 
 // reconcile drives or monitors initialization until status.initialized can be set.

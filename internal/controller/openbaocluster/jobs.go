@@ -32,67 +32,67 @@ func shortDigest(text string) string { return strings.TrimPrefix(digest(text), "
 
 // ensureJob returns the Job with the name of desired, creating it if necessary. A Job is never
 // updated, so it does not need server-side apply.
-func (rc *reconciliation) ensureJob(ctx context.Context, desired *batchv1.Job) (*batchv1.Job, error) {
+func (sc *clusterScope) ensureJob(ctx context.Context, desired *batchv1.Job) (*batchv1.Job, error) {
 	job := &batchv1.Job{}
-	if err := rc.apiReader.Get(ctx, client.ObjectKeyFromObject(desired), job); !apierrors.IsNotFound(err) {
+	if err := sc.apiReader.Get(ctx, client.ObjectKeyFromObject(desired), job); !apierrors.IsNotFound(err) {
 		return job, err
 	}
-	return desired, client.IgnoreAlreadyExists(rc.writer.Create(ctx, desired))
+	return desired, client.IgnoreAlreadyExists(sc.writer.Create(ctx, desired))
 }
 
 // ensureRetriedJob runs a Job until it succeeds once for the given trigger. It appends a digest of
 // the trigger and the Job's spec to the name, so that a corrected spec takes effect immediately.
-func (rc *reconciliation) ensureRetriedJob(ctx context.Context, desired *batchv1.Job, trigger string) (*batchv1.Job, error) {
-	identity, err := json.Marshal([]any{rc.cluster.UID, trigger, desired.Spec})
+func (sc *clusterScope) ensureRetriedJob(ctx context.Context, desired *batchv1.Job, trigger string) (*batchv1.Job, error) {
+	identity, err := json.Marshal([]any{sc.cluster.UID, trigger, desired.Spec})
 	if err != nil {
 		return nil, err
 	}
 	desired.Name += shortDigest(string(identity))
-	job, err := rc.ensureJob(ctx, desired)
+	job, err := sc.ensureJob(ctx, desired)
 	if err != nil {
 		return nil, err
 	}
-	if finishedAt, succeeded := jobResult(job); !finishedAt.IsZero() && !succeeded && rc.now().Sub(finishedAt.Time) > jobRetryDelay {
+	if finishedAt, succeeded := jobResult(job); !finishedAt.IsZero() && !succeeded && sc.now().Sub(finishedAt.Time) > jobRetryDelay {
 		// The deletion triggers a reconciliation, which re-creates the Job.
-		return desired, rc.deleteJob(ctx, job)
+		return desired, sc.deleteJob(ctx, job)
 	}
 	return job, nil
 }
 
 // ensureSnapshotJob returns the snapshot Job with the given name suffix, creating it if necessary.
-func (rc *reconciliation) ensureSnapshotJob(ctx context.Context, tls tlsState, name string) (*batchv1.Job, error) {
-	image, err := rc.managerImage(ctx)
+func (sc *clusterScope) ensureSnapshotJob(ctx context.Context, tls tlsState, name string) (*batchv1.Job, error) {
+	image, err := sc.managerImage(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return rc.ensureJob(ctx, render.SnapshotJob(tls.withEffectiveSecret(rc.cluster), name, image, rc.audience()))
+	return sc.ensureJob(ctx, render.SnapshotJob(tls.withEffectiveSecret(sc.cluster), name, image, sc.audience()))
 }
 
 // ensureRetriedSnapshotJob takes one snapshot for trigger, an arbitrary string, and retries failures.
-func (rc *reconciliation) ensureRetriedSnapshotJob(ctx context.Context, tls tlsState, trigger string) (*batchv1.Job, error) {
-	image, err := rc.managerImage(ctx)
+func (sc *clusterScope) ensureRetriedSnapshotJob(ctx context.Context, tls tlsState, trigger string) (*batchv1.Job, error) {
+	image, err := sc.managerImage(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return rc.ensureRetriedJob(ctx, render.SnapshotJob(tls.withEffectiveSecret(rc.cluster), "", image, rc.audience()), trigger)
+	return sc.ensureRetriedJob(ctx, render.SnapshotJob(tls.withEffectiveSecret(sc.cluster), "", image, sc.audience()), trigger)
 }
 
 // deleteJob deletes an owned Job and its pods, which the API server would orphan by default.
-func (rc *reconciliation) deleteJob(ctx context.Context, job *batchv1.Job) error {
-	if !rc.writer.Owns(job) {
+func (sc *clusterScope) deleteJob(ctx context.Context, job *batchv1.Job) error {
+	if !sc.writer.Owns(job) {
 		return nil
 	}
-	return rc.writer.Delete(ctx, job, client.PropagationPolicy(metav1.DeletePropagationBackground))
+	return sc.writer.Delete(ctx, job, client.PropagationPolicy(metav1.DeletePropagationBackground))
 }
 
 // diagnoseJobStart explains why an unfinished Job has no running pod after podStartTimeout. It
 // returns an empty string in all other cases.
-func (rc *reconciliation) diagnoseJobStart(ctx context.Context, job *batchv1.Job) (string, error) {
+func (sc *clusterScope) diagnoseJobStart(ctx context.Context, job *batchv1.Job) (string, error) {
 	finishedAt, _ := jobResult(job)
-	if !finishedAt.IsZero() || job.CreationTimestamp.IsZero() || rc.now().Sub(job.CreationTimestamp.Time) < podStartTimeout {
+	if !finishedAt.IsZero() || job.CreationTimestamp.IsZero() || sc.now().Sub(job.CreationTimestamp.Time) < podStartTimeout {
 		return "", nil
 	}
-	pods, err := rc.listJobPods(ctx, job)
+	pods, err := sc.listJobPods(ctx, job)
 	if err != nil {
 		return "", err
 	}
@@ -101,15 +101,15 @@ func (rc *reconciliation) diagnoseJobStart(ctx context.Context, job *batchv1.Job
 	}
 	detail := ""
 	for _, pod := range pods {
-		detail = cmp.Or(detail, podBlockedReason(&pod, rc.now()))
+		detail = cmp.Or(detail, podBlockedReason(&pod, sc.now()))
 	}
 	return detail, nil
 }
 
 // readJobReport returns the report of a finished Job. It always has an error if the Job failed, and
 // it is empty if the Job succeeded but its pod was deleted.
-func (rc *reconciliation) readJobReport(ctx context.Context, job *batchv1.Job) (snapshot.Report, error) {
-	message, err := rc.terminationMessage(ctx, job)
+func (sc *clusterScope) readJobReport(ctx context.Context, job *batchv1.Job) (snapshot.Report, error) {
+	message, err := sc.terminationMessage(ctx, job)
 	if err != nil {
 		return snapshot.Report{}, err
 	}
@@ -134,9 +134,9 @@ func jobResult(job *batchv1.Job) (metav1.Time, bool) {
 	return metav1.Time{}, false
 }
 
-func (rc *reconciliation) listJobPods(ctx context.Context, job *batchv1.Job) ([]corev1.Pod, error) {
+func (sc *clusterScope) listJobPods(ctx context.Context, job *batchv1.Job) ([]corev1.Pod, error) {
 	pods := &corev1.PodList{}
-	if err := rc.apiReader.List(ctx, pods, client.InNamespace(job.Namespace),
+	if err := sc.apiReader.List(ctx, pods, client.InNamespace(job.Namespace),
 		client.MatchingLabels{batchv1.JobNameLabel: job.Name}); err != nil {
 		return nil, fmt.Errorf("listing the pods of Job %s: %w", job.Name, err)
 	}
@@ -145,8 +145,8 @@ func (rc *reconciliation) listJobPods(ctx context.Context, job *batchv1.Job) ([]
 
 // terminationMessage returns the message of the Job's most recently terminated container, or an
 // empty string if there is no such container.
-func (rc *reconciliation) terminationMessage(ctx context.Context, job *batchv1.Job) (string, error) {
-	pods, err := rc.listJobPods(ctx, job)
+func (sc *clusterScope) terminationMessage(ctx context.Context, job *batchv1.Job) (string, error) {
+	pods, err := sc.listJobPods(ctx, job)
 	if err != nil {
 		return "", err
 	}

@@ -46,7 +46,7 @@ func (r *backupReconciler) reconcileKMSKeys(ctx context.Context, leader *api.Cli
 		r.removeCondition(v1alpha1.ConditionKMSKeysReady)
 		return nil
 	}
-	r.requeueAfter = min(r.requeueAfter, keyPollInterval)
+	r.requeueWithin(keyPollInterval)
 	var statuses []v1alpha1.KMSKeyStatus
 	var pending []string
 	var deniedErr error

@@ -48,7 +48,7 @@ func TestVolumesAreRetainedUntilDeletionIsConfirmed(t *testing.T) {
 	g.Expect(f.client.Update(t.Context(), f.pv)).To(gomega.Succeed())
 	f.observed.pvcs[f.pvc.Name].Status.Phase = corev1.ClaimBound
 
-	g.Expect(f.reconcileStorage(t.Context())).To(gomega.Succeed())
+	g.Expect(f.reconcileStorage(t.Context(), f.observed.pvcs)).To(gomega.Succeed())
 	g.Expect(f.exists(t, f.pv)).To(gomega.BeTrue())
 	g.Expect(f.pv.Spec.PersistentVolumeReclaimPolicy).To(gomega.Equal(corev1.PersistentVolumeReclaimRetain))
 }
@@ -133,7 +133,7 @@ func TestConditionEventTypes(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			recorder := events.NewFakeRecorder(1)
-			rc := &reconciliation{Reconciler: &Reconciler{recorder: recorder}, cluster: newClusterWithKeys()}
+			rc := newClusterScope(&Reconciler{recorder: recorder}, newClusterWithKeys())
 			rc.emitConditionEvents([]condition{test.before}, []condition{test.after})
 			gomega.NewWithT(t).Expect(recorder.Events).To(gomega.Receive(gomega.HavePrefix(test.want)))
 		})

@@ -17,13 +17,13 @@ import (
 
 // membershipReconciler restarts, replaces and removes nodes.
 type membershipReconciler struct {
-	*reconciliation
+	*clusterScope
 	connector *connector
 	observed  observedState
 }
 
-func newMembershipReconciler(rc *reconciliation, connector *connector, observed observedState) *membershipReconciler {
-	return &membershipReconciler{reconciliation: rc, connector: connector, observed: observed}
+func newMembershipReconciler(sc *clusterScope, connector *connector, observed observedState) *membershipReconciler {
+	return &membershipReconciler{clusterScope: sc, connector: connector, observed: observed}
 }
 
 // reconcile performs the action that decide.Next chose for one node.
@@ -61,9 +61,9 @@ func (r *membershipReconciler) reconcile(ctx context.Context, step decide.Step) 
 
 // deleteVolumeAndPod deletes a node's volume and then its pod. If the node is still desired, the
 // StatefulSet re-creates it with an empty volume.
-func (rc *reconciliation) deleteVolumeAndPod(ctx context.Context, observed workloadState, name string) error {
+func (sc *clusterScope) deleteVolumeAndPod(ctx context.Context, observed workloadState, name string) error {
 	if pvc := observed.pvcs[render.PVCName(name)]; pvc != nil {
-		if err := rc.deleteVolume(ctx, pvc); err != nil {
+		if err := sc.deleteVolume(ctx, pvc); err != nil {
 			return err
 		}
 	}
@@ -72,9 +72,9 @@ func (rc *reconciliation) deleteVolumeAndPod(ctx context.Context, observed workl
 	case pod == nil:
 		return nil
 	case !pod.DeletionTimestamp.IsZero(): // The kubelet of a lost Node never confirms termination.
-		return rc.writer.Delete(ctx, pod, client.GracePeriodSeconds(0))
+		return sc.writer.Delete(ctx, pod, client.GracePeriodSeconds(0))
 	}
-	return rc.writer.Delete(ctx, pod)
+	return sc.writer.Delete(ctx, pod)
 }
 
 // deletePodsWithoutPVC deletes unscheduled pods whose PVC does not exist, so that the StatefulSet
@@ -101,30 +101,30 @@ const nonVoter = "non-voter"
 
 // setRaftStatus sets the membership fields and the Available and RaftHealthy conditions from the
 // observed Raft state and the next step.
-func (rc *reconciliation) setRaftStatus(observed observedState, tls tlsState, step decide.Step) {
-	c, raft := rc.cluster, observed.raft
+func (sc *clusterScope) setRaftStatus(observed observedState, tls tlsState, step decide.Step) {
+	c, raft := sc.cluster, observed.raft
 	if raft == nil {
 		c.Status.Voters, c.Status.Summary = nil, ""
 		if tls.data == nil { // OpenBao may be healthy even though the controller cannot connect.
 			for _, conditionType := range []string{v1alpha1.ConditionAvailable, v1alpha1.ConditionRaftHealthy} {
-				rc.setCondition(conditionType, metav1.ConditionUnknown, reasonPending,
+				sc.setCondition(conditionType, metav1.ConditionUnknown, reasonPending,
 					"The controller cannot verify the nodes without the TLS Secret; see the TLSReady condition.")
 			}
 			return
 		}
 		switch {
 		case isUnauthorized(observed.raftErr):
-			rc.markFalse(v1alpha1.ConditionAvailable, reasonControllerUnauthorized,
+			sc.markFalse(v1alpha1.ConditionAvailable, reasonControllerUnauthorized,
 				"OpenBao denied the controller's request (%s). See docs/openbao/troubleshoot.md.",
 				formatError(observed.raftErr))
 		case observed.raftErr != nil:
-			rc.markFalse(v1alpha1.ConditionAvailable, reasonNoLeader,
+			sc.markFalse(v1alpha1.ConditionAvailable, reasonNoLeader,
 				"No leader is reachable, and OpenBao cannot accept writes without one: %s%s. See docs/openbao/recover-quorum.md.",
 				formatError(observed.raftErr), observed.podProblemSuffix())
 		default:
-			rc.markFalse(v1alpha1.ConditionAvailable, reasonNoLeader, "No node is ready%s.", observed.podProblemSuffix())
+			sc.markFalse(v1alpha1.ConditionAvailable, reasonNoLeader, "No node is ready%s.", observed.podProblemSuffix())
 		}
-		if rc.markForeignPod(observed) {
+		if sc.markForeignPod(observed) {
 			return
 		}
 		detail := capitalize(cmp.Or(step.Message, "the Raft membership is unknown"))
@@ -132,7 +132,7 @@ func (rc *reconciliation) setRaftStatus(observed observedState, tls tlsState, st
 			detail += ". The upgrade is waiting for its snapshot; if a leader cannot be elected without the " +
 				"upgrade, remove spec.snapshots"
 		}
-		rc.setCondition(v1alpha1.ConditionRaftHealthy, metav1.ConditionUnknown, reasonNoLeader, "%s.", detail)
+		sc.setCondition(v1alpha1.ConditionRaftHealthy, metav1.ConditionUnknown, reasonNoLeader, "%s.", detail)
 		return
 	}
 	voters := v1alpha1.Voters{
@@ -152,21 +152,21 @@ func (rc *reconciliation) setRaftStatus(observed observedState, tls tlsState, st
 		}
 	}
 	c.Status.Voters, c.Status.Summary = &voters, fmt.Sprintf("%d/%d", voters.Healthy, voters.Desired)
-	rc.markTrue(v1alpha1.ConditionAvailable, reasonHasLeader, "%s is the leader.", raft.Leader)
-	if rc.markForeignPod(observed) {
+	sc.markTrue(v1alpha1.ConditionAvailable, reasonHasLeader, "%s is the leader.", raft.Leader)
+	if sc.markForeignPod(observed) {
 		return
 	}
 	switch {
 	case voters.Healthy < voters.Desired:
-		rc.markFalse(v1alpha1.ConditionRaftHealthy, reasonVotersMissing,
+		sc.markFalse(v1alpha1.ConditionRaftHealthy, reasonVotersMissing,
 			"%s%s.", capitalize(cmp.Or(step.Message, "some voters are missing or unhealthy")), observed.podProblemSuffix())
 	case !step.Converged:
-		rc.markFalse(v1alpha1.ConditionRaftHealthy, reasonProgressing, "%s%s.", capitalize(step.Message), observed.podProblemSuffix())
+		sc.markFalse(v1alpha1.ConditionRaftHealthy, reasonProgressing, "%s%s.", capitalize(step.Message), observed.podProblemSuffix())
 	case c.Status.ReadReplicas < c.Spec.ReadReplicas.Replicas:
-		rc.markFalse(v1alpha1.ConditionRaftHealthy, reasonReplicasMissing,
+		sc.markFalse(v1alpha1.ConditionRaftHealthy, reasonReplicasMissing,
 			"%d of %d read replicas are healthy%s.", c.Status.ReadReplicas, c.Spec.ReadReplicas.Replicas, observed.podProblemSuffix())
 	default:
-		rc.markTrue(v1alpha1.ConditionRaftHealthy, reasonVotersHealthy,
+		sc.markTrue(v1alpha1.ConditionRaftHealthy, reasonVotersHealthy,
 			"%d voters are healthy; the failure tolerance is %d.", voters.Healthy, voters.FailureTolerance)
 	}
 }

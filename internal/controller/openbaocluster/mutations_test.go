@@ -34,7 +34,7 @@ func namedMeta(name string) metav1.ObjectMeta {
 }
 
 // exists reloads object and reports whether it was found.
-func (rc *reconciliation) exists(t *testing.T, object client.Object) bool {
+func (rc *testReconciliation) exists(t *testing.T, object client.Object) bool {
 	t.Helper()
 	err := rc.client.Get(t.Context(), client.ObjectKeyFromObject(object), object)
 	if client.IgnoreNotFound(err) != nil {
@@ -45,7 +45,7 @@ func (rc *reconciliation) exists(t *testing.T, object client.Object) bool {
 
 // nodeFixture is a cluster with the leader bao-0 and the observed objects of the voter bao-1.
 type nodeFixture struct {
-	*reconciliation
+	*testReconciliation
 	pod *corev1.Pod
 	pvc *corev1.PersistentVolumeClaim
 	pv  *corev1.PersistentVolume
@@ -60,7 +60,7 @@ func newNodeFixture(t *testing.T, c *v1alpha1.OpenBaoCluster, objects ...client.
 	}
 	f.pv.Spec.ClaimRef = &corev1.ObjectReference{UID: f.pvc.UID}
 	f.pv.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimRetain
-	f.reconciliation = newTestReconciliation(t, c, append(objects, f.pod, f.pvc)...)
+	f.testReconciliation = newTestReconciliation(t, c, append(objects, f.pod, f.pvc)...)
 	if err := errors.Join(f.client.Create(t.Context(), f.pv), f.refreshWorkloads(t.Context())); err != nil {
 		t.Fatal(err)
 	}
@@ -72,7 +72,7 @@ func respondWith(body string) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, body) }
 }
 
-func newOperatorInit(t *testing.T, objects ...client.Object) *reconciliation {
+func newOperatorInit(t *testing.T, objects ...client.Object) *testReconciliation {
 	t.Helper()
 	c := &v1alpha1.OpenBaoCluster{}
 	c.Spec.Init.Mode = v1alpha1.InitOperator

@@ -2,6 +2,7 @@ package openbaocluster
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -11,25 +12,43 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/baokms/baokms/api/v1alpha1"
+	"github.com/baokms/baokms/internal/controller/openbaocluster/apply"
 	"github.com/baokms/baokms/internal/controller/openbaocluster/render"
 )
 
 // objectReconciler applies the rendered objects and deletes those that are obsolete.
 type objectReconciler struct {
-	*reconciliation
+	*clusterScope
 	observed  observedState
 	revisions revisions
 	// restartsBlocked is the result of findRestartBlocker.
 	restartsBlocked string
 }
 
-func newObjectReconciler(rc *reconciliation, observed observedState, revisions revisions, restartsBlocked string) *objectReconciler {
-	return &objectReconciler{reconciliation: rc, observed: observed, revisions: revisions, restartsBlocked: restartsBlocked}
+func newObjectReconciler(sc *clusterScope, observed observedState, revisions revisions, restartsBlocked string) *objectReconciler {
+	return &objectReconciler{clusterScope: sc, observed: observed, revisions: revisions, restartsBlocked: restartsBlocked}
 }
 
-// reconcile renders and applies the cluster's objects. effective is the cluster with the
-// version and image that new pods may run.
-func (r *objectReconciler) reconcile(ctx context.Context, effective *v1alpha1.OpenBaoCluster, desired render.DesiredState) error {
+// reconcile applies the objects and reports whether it applied all of them. effective is the
+// cluster with the version and image that new pods may run.
+func (r *objectReconciler) reconcile(ctx context.Context, effective *v1alpha1.OpenBaoCluster, desired render.DesiredState) (bool, error) {
+	if recreating, err := r.reconcilePVCTemplates(ctx); recreating || err != nil {
+		return false, err
+	}
+	err := r.applyObjects(ctx, effective, desired)
+	if _, ok := errors.AsType[*apply.OwnershipError](err); ok && !r.cluster.Status.Initialized {
+		// After initialization, Available reflects only the Raft state.
+		r.markFalse(v1alpha1.ConditionAvailable, reasonOwnershipConflict, "%s.", formatError(err))
+		return false, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	r.clearOwnershipConflict()
+	return true, nil
+}
+
+func (r *objectReconciler) applyObjects(ctx context.Context, effective *v1alpha1.OpenBaoCluster, desired render.DesiredState) error {
 	for _, object := range render.Objects(effective, desired) {
 		if set, ok := object.(*appsv1.StatefulSet); ok {
 			if err := r.checkPVCOwnership(ctx, set); err != nil {

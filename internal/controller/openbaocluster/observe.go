@@ -41,31 +41,31 @@ type workloadState struct {
 
 // observe reads the cluster's StatefulSets, pods and PVCs. It bypasses the cache until the cluster
 // is known to be initialized.
-func (rc *reconciliation) observe(ctx context.Context) (workloadState, error) {
-	reader := client.Reader(rc.client)
-	if !rc.cluster.Status.Initialized {
-		reader = rc.apiReader
+func (sc *clusterScope) observe(ctx context.Context) (workloadState, error) {
+	reader := client.Reader(sc.client)
+	if !sc.cluster.Status.Initialized {
+		reader = sc.apiReader
 	}
-	return rc.readWorkloads(ctx, reader, workloadState{cluster: rc.cluster, now: rc.now})
+	return sc.readWorkloads(ctx, reader, workloadState{cluster: sc.cluster, now: sc.now})
 }
 
 // readWorkloads returns a copy of w with the objects that reader finds. The result is valid even
 // with an error.
-func (rc *reconciliation) readWorkloads(ctx context.Context, reader client.Reader, w workloadState) (workloadState, error) {
+func (sc *clusterScope) readWorkloads(ctx context.Context, reader client.Reader, w workloadState) (workloadState, error) {
 	targets := map[string]**appsv1.StatefulSet{
-		render.VotersName(rc.cluster):       &w.voters,
-		render.ReadReplicasName(rc.cluster): &w.readReplicas,
+		render.VotersName(sc.cluster):       &w.voters,
+		render.ReadReplicasName(sc.cluster): &w.readReplicas,
 	}
 	for name, target := range targets {
 		set := &appsv1.StatefulSet{}
-		switch err := reader.Get(ctx, objectKey(rc.cluster.Namespace, name), set); {
-		case err == nil && rc.writer.Owns(set):
+		switch err := reader.Get(ctx, objectKey(sc.cluster.Namespace, name), set); {
+		case err == nil && sc.writer.Owns(set):
 			*target = set
 		case client.IgnoreNotFound(err) != nil:
 			return w, fmt.Errorf("reading StatefulSet %s: %w", name, err)
 		}
 	}
-	options := []client.ListOption{client.InNamespace(rc.cluster.Namespace), client.MatchingLabels{render.LabelCluster: rc.cluster.Name}}
+	options := []client.ListOption{client.InNamespace(sc.cluster.Namespace), client.MatchingLabels{render.LabelCluster: sc.cluster.Name}}
 	pods, pvcs := &corev1.PodList{}, &corev1.PersistentVolumeClaimList{}
 	if err := reader.List(ctx, pods, options...); err != nil {
 		return w, fmt.Errorf("listing pods: %w", err)
@@ -96,13 +96,17 @@ func (w workloadState) isNodeName(pod string) bool {
 
 // getSecret reads a Secret from the cache, or from the API server because user-provided Secrets are
 // not cached.
-func (rc *reconciliation) getSecret(ctx context.Context, name string) (*corev1.Secret, error) {
-	s, key := &corev1.Secret{}, objectKey(rc.cluster.Namespace, name)
-	err := rc.client.Get(ctx, key, s)
+func (sc *clusterScope) getSecret(ctx context.Context, name string) (*corev1.Secret, error) {
+	s, key := &corev1.Secret{}, objectKey(sc.cluster.Namespace, name)
+	err := sc.client.Get(ctx, key, s)
 	if apierrors.IsNotFound(err) {
-		err = rc.apiReader.Get(ctx, key, s)
+		err = sc.apiReader.Get(ctx, key, s)
 	}
 	return s, err
+}
+
+func (w workloadState) hasReadyVoter() bool {
+	return slices.ContainsFunc(w.voterPodNames(), func(pod string) bool { return isPodReady(w.pods[pod]) })
 }
 
 // voterPodNames returns the sorted names of the observed voter pods.

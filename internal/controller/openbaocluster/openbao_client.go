@@ -89,18 +89,18 @@ func (s *tokenSource) token(ctx context.Context, audience string, now time.Time)
 }
 
 // audience returns the token audience, which is unique to the cluster.
-func (rc *reconciliation) audience() string {
-	return "openbao/" + rc.cluster.Namespace + "/" + rc.cluster.Name
+func (sc *clusterScope) audience() string {
+	return "openbao/" + sc.cluster.Namespace + "/" + sc.cluster.Name
 }
 
 // connector connects to the cluster's OpenBao pods and verifies them with the CA in tls.
 type connector struct {
-	*reconciliation
+	*clusterScope
 	tls tlsState
 }
 
-func newConnector(rc *reconciliation, tls tlsState) *connector {
-	return &connector{reconciliation: rc, tls: tls}
+func newConnector(sc *clusterScope, tls tlsState) *connector {
+	return &connector{clusterScope: sc, tls: tls}
 }
 
 // newClient returns an unauthenticated client for one OpenBao pod.

@@ -24,7 +24,6 @@ import (
 
 	"github.com/baokms/baokms/api/v1alpha1"
 	"github.com/baokms/baokms/internal/controller/openbaocluster/apply"
-	"github.com/baokms/baokms/internal/controller/openbaocluster/decide"
 	"github.com/baokms/baokms/internal/controller/openbaocluster/render"
 )
 
@@ -100,165 +99,41 @@ func (r *Reconciler) SetupWithManager(mgr manager.Manager) error {
 	return b.WatchesRawSource(raftChanges).Complete(r)
 }
 
-// reconciliation holds the state of one Reconcile call. The steps modify cluster.Status in memory,
-// and Reconcile writes it once at the end.
-type reconciliation struct {
-	*Reconciler
-	cluster  *v1alpha1.OpenBaoCluster
-	writer   *apply.Writer
-	observed observedState
-	// tls is the result of the tlsReconciler.
-	tls tlsState
-	// initPhase is set by reconcileWorkloads.
-	initPhase initPhase
-	// upgradeBlocked is set by reconcileWorkloads if the version in the spec cannot be rolled out.
-	upgradeBlocked error
-	// revisions is set by reconcileRevisions.
-	revisions revisions
-	// steppedDown defers the steps that need a leader, which would fail during the election.
-	steppedDown bool
-	// rolledOut is set by reconcileWorkloads if all nodes are healthy and run the desired revision.
-	rolledOut bool
-	// restartsBlocked is the result of findRestartBlocker.
-	restartsBlocked string
-	// requeueAfter is the delay until the next reconciliation.
-	requeueAfter time.Duration
-}
-
-func (rc *reconciliation) connector() *connector { return newConnector(rc, rc.tls) }
-
-func (r *Reconciler) newReconciliation(c *v1alpha1.OpenBaoCluster) *reconciliation {
-	return &reconciliation{Reconciler: r, cluster: c, requeueAfter: resyncInterval, writer: &apply.Writer{
-		Client: r.client, APIReader: r.apiReader, LabelKey: render.LabelCluster, LabelValue: c.Name,
-		Owner: metav1.OwnerReference{
-			APIVersion: v1alpha1.GroupVersion.String(),
-			Kind:       "OpenBaoCluster",
-			Name:       c.Name,
-			UID:        c.UID,
-			Controller: new(true),
-		},
-	}}
-}
-
 // Reconcile moves one OpenBaoCluster a step toward its spec and updates its status.
 func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reconcile.Result, error) {
 	c := &v1alpha1.OpenBaoCluster{}
 	if err := r.client.Get(ctx, req.NamespacedName, c); err != nil {
 		return reconcile.Result{}, client.IgnoreNotFound(err)
 	}
-	rc := r.newReconciliation(c)
+	sc := newClusterScope(r, c)
 	if !c.DeletionTimestamp.IsZero() {
-		if done, err := rc.reconcileDelete(ctx); done || err != nil {
+		if done, err := sc.reconcileDelete(ctx); done || err != nil {
 			return reconcile.Result{RequeueAfter: pollInterval}, err
 		}
 	}
 	before := c.DeepCopy()
-	dependents := rc.detectCircularDependency(ctx)
-	err := rc.runSteps(ctx)
+	dependents := sc.detectCircularDependency(ctx)
+	observed, rollout, err := sc.runSteps(ctx)
 	if apierrors.IsConflict(err) { // Retry with fresh objects.
 		return reconcile.Result{RequeueAfter: pollInterval}, nil
 	}
-	newStatusSummarizer(rc, rc.observed, dependents, rc.upgradeBlocked).summarize(err)
-	if err := errors.Join(err, rc.updateStatus(ctx, before)); err != nil {
+	newStatusSummarizer(sc, observed, dependents, rollout.upgradeBlocked).summarize(err)
+	if err := errors.Join(err, sc.updateStatus(ctx, before)); err != nil {
 		return reconcile.Result{}, err
 	}
-	return reconcile.Result{RequeueAfter: rc.requeueAfter}, nil
+	return reconcile.Result{RequeueAfter: sc.requeueAfter}, nil
 }
-
-// runSteps runs the reconciliation steps in order. From reconcileTLS on, errors are collected, so
-// that a failed step does not block the steps that do not depend on it.
-func (rc *reconciliation) runSteps(ctx context.Context) error {
-	workloads, err := rc.observe(ctx)
-	if rc.observed = (observedState{workloadState: workloads}); err != nil {
-		return err
-	}
-	if rc.cluster.Spec.Paused {
-		return rc.reconcilePaused(ctx)
-	}
-	if !rc.cluster.Status.Initialized {
-		planner := newInitPlanner(rc, workloads)
-		blocker, err := planner.checkPrerequisites(ctx)
-		if err != nil {
-			return err
-		}
-		if blocker != nil {
-			return planner.reportInitBlocker(ctx, blocker)
-		}
-	}
-	if err := rc.reconcileFinalizer(ctx, rc.cluster.Spec.DeletionPolicy == v1alpha1.DeletionDeleteVolumes); err != nil {
-		return err
-	}
-	var errs []error
-	rc.tls, err = newTLSReconciler(rc, workloads).reconcile(ctx)
-	errs = append(errs, err)
-	if rc.tls.data == nil && rc.observed.voters == nil {
-		return errors.Join(errs...) // Pods cannot start without a certificate.
-	}
-	var seal *validatedSeal
-	if rc.cluster.Status.Initialized {
-		seal, err = newSealValidator(rc, workloads).reconcile(ctx)
-		errs = append(errs, err)
-		rc.restartsBlocked = findRestartBlocker(rc.cluster, rc.tls, seal, rc.now())
-	}
-	errs = append(errs, rc.reconcileWorkloads(ctx))
-	errs = append(errs, rc.reconcileStorage(ctx))
-	if !rc.cluster.Status.Initialized {
-		errs = append(errs, newInitializer(rc, rc.connector(), rc.observed, rc.initPhase).reconcile(ctx))
-	}
-	// The previous step may have just completed initialization.
-	if rc.cluster.Status.Initialized && !rc.steppedDown {
-		if needsRaftObservation(rc.cluster, rc.observed) {
-			rc.observed = rc.connector().observeRaft(ctx, rc.observed.workloadState)
-		}
-		errs = append(errs, rc.reconcileAutopilot(ctx, rc.connector(), rc.observed))
-		newPolicyReconciler(rc, rc.connector(), rc.observed).reconcile(ctx)
-		errs = append(errs, newBackupReconciler(rc, rc.tls, rc.observed).reconcile(ctx))
-		isSpecUsable := seal != nil && rc.upgradeBlocked == nil && !rc.revisions.isUnproven()
-		errs = append(errs, newDrillReconciler(rc, rc.connector(), rc.observed, isSpecUsable).reconcile(ctx))
-		if seal != nil {
-			errs = append(errs, newSealReconciler(rc, rc.tls, rc.observed, *seal, rc.rolledOut).reconcile(ctx))
-		}
-		errs = append(errs, newPrerequisiteReconciler(rc, rc.tls, rc.observed).reconcile(ctx))
-	}
-	return errors.Join(errs...)
-}
-
-// reconcilePaused refreshes the status of a paused cluster and changes nothing else.
-func (rc *reconciliation) reconcilePaused(ctx context.Context) error {
-	if !rc.cluster.Status.Initialized {
-		return nil
-	}
-	var err error
-	if rc.tls, err = newTLSReconciler(rc, rc.observed.workloadState).reconcilePaused(ctx); err != nil {
-		return err
-	}
-	rc.observed = rc.connector().observeRaft(ctx, rc.observed.workloadState)
-	rc.cluster.Status.Members = rc.observed.members()
-	rc.setRaftStatus(rc.observed, rc.tls, decide.Step{Converged: true}) // No change is planned while the cluster is paused.
-	_, sealErr := newSealValidator(rc, rc.observed.workloadState).reconcile(ctx)
-	return errors.Join(sealErr, newPrerequisiteReconciler(rc, rc.tls, rc.observed).reconcile(ctx), newBackupReconciler(rc, rc.tls, rc.observed).reconcile(ctx))
-}
-
-// needsRaftObservation reports whether to query the nodes before the steps that need a leader.
-// Autopilot makes another attempt to find one, except during an upgrade. The policies need one
-// attempt, which is missing if initialization has just completed or the workloads failed early.
-func needsRaftObservation(c *v1alpha1.OpenBaoCluster, observed observedState) bool {
-	return observed.raft == nil && (c.Status.Upgrade == nil || c.Spec.ReconcilePolicies && observed.health == nil)
-}
-
-// requeueSoon schedules the next reconciliation within pollInterval.
-func (rc *reconciliation) requeueSoon() { rc.requeueAfter = min(rc.requeueAfter, pollInterval) }
 
 // updateStatus writes the status if it changed and emits the corresponding Events. A conflict
 // causes a requeue.
-func (rc *reconciliation) updateStatus(ctx context.Context, before *v1alpha1.OpenBaoCluster) error {
-	c := rc.cluster
+func (sc *clusterScope) updateStatus(ctx context.Context, before *v1alpha1.OpenBaoCluster) error {
+	c := sc.cluster
 	if equality.Semantic.DeepEqual(before.Status, c.Status) {
 		return nil
 	}
-	switch err := rc.client.Status().Update(ctx, c, client.FieldOwner(apply.FieldOwner)); {
+	switch err := sc.client.Status().Update(ctx, c, client.FieldOwner(apply.FieldOwner)); {
 	case apierrors.IsConflict(err):
-		rc.requeueSoon()
+		sc.requeueSoon()
 		return nil
 	case client.IgnoreNotFound(err) != nil:
 		return fmt.Errorf("updating the status: %w", err)
@@ -266,13 +141,13 @@ func (rc *reconciliation) updateStatus(ctx context.Context, before *v1alpha1.Ope
 		ready := findCondition(c.Status.Conditions, v1alpha1.ConditionReady)
 		log.FromContext(ctx).Info("Updated status", "ready", ready.Status, "reason", ready.Reason)
 	}
-	rc.emitConditionEvents(before.Status.Conditions, c.Status.Conditions)
+	sc.emitConditionEvents(before.Status.Conditions, c.Status.Conditions)
 	return nil
 }
 
 // emitConditionEvents records an Event for each condition whose status or reason changed. It skips
 // Ready, which repeats another condition.
-func (rc *reconciliation) emitConditionEvents(before, after []metav1.Condition) {
+func (sc *clusterScope) emitConditionEvents(before, after []metav1.Condition) {
 	for _, c := range after {
 		previous := findCondition(before, c.Type)
 		changed := previous.Status != c.Status || previous.Reason != c.Reason ||
@@ -281,7 +156,7 @@ func (rc *reconciliation) emitConditionEvents(before, after []metav1.Condition) 
 		if !changed || initiallyHealthy || c.Type == v1alpha1.ConditionReady || c.Reason == reasonPending {
 			continue
 		}
-		rc.recorder.Eventf(rc.cluster, nil, conditionEventType(previous, c), c.Reason, c.Type, "%s", abbreviate(c.Message, maxEventBytes))
+		sc.recorder.Eventf(sc.cluster, nil, conditionEventType(previous, c), c.Reason, c.Type, "%s", abbreviate(c.Message, maxEventBytes))
 	}
 }
 

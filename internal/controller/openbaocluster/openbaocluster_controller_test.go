@@ -17,7 +17,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	clientgoscheme "k8s.io/client-go/kubernetes/scheme"
-	"k8s.io/client-go/tools/events"
 	"sigs.k8s.io/controller-runtime/pkg/cache/informertest"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/client/fake"
@@ -32,7 +31,7 @@ import (
 
 // newTestReconciliation returns a reconciliation of c as the initialized cluster keys/bao, backed
 // by a fake client. It adds the cluster's namespace and labels to objects and stores them too.
-func newTestReconciliation(t *testing.T, c *v1alpha1.OpenBaoCluster, objects ...client.Object) *reconciliation {
+func newTestReconciliation(t *testing.T, c *v1alpha1.OpenBaoCluster, objects ...client.Object) *testReconciliation {
 	t.Helper()
 	scheme := runtime.NewScheme()
 	if err := errors.Join(clientgoscheme.AddToScheme(scheme), v1alpha1.AddToScheme(scheme)); err != nil {
@@ -44,24 +43,16 @@ func newTestReconciliation(t *testing.T, c *v1alpha1.OpenBaoCluster, objects ...
 		o.SetLabels(render.Labels(c))
 	}
 	server := fake.NewClientBuilder().WithScheme(scheme).WithObjects(append(objects, c)...).Build()
-	rc := &reconciliation{cluster: c,
-		Reconciler: &Reconciler{client: server, apiReader: server, reports: &informertest.FakeInformers{Scheme: scheme},
-			recorder: events.NewFakeRecorder(9), now: time.Now,
-			managerImage: func(context.Context) (string, error) { return "bao-kms-manager", nil }},
-		writer: &apply.Writer{
-			Client:     server,
-			APIReader:  server,
-			LabelKey:   render.LabelCluster,
-			LabelValue: c.Name,
-			Owner:      metav1.OwnerReference{UID: c.UID, Controller: new(true)},
-		}}
-	rc.resetObserved()
+	rc := newOfflineReconciliation(c)
+	rc.client, rc.apiReader, rc.writer.Client, rc.writer.APIReader = server, server, server, server
+	rc.reports = &informertest.FakeInformers{Scheme: scheme}
+	rc.managerImage = func(context.Context) (string, error) { return "bao-kms-manager", nil }
 	rc.refreshCluster(t)
 	return rc
 }
 
 // stubToken fills the token cache, so that the test needs no TokenRequest.
-func (rc *reconciliation) stubToken() {
+func (rc *testReconciliation) stubToken() {
 	rc.tokenSource.account.Name = "controller"
 	rc.tokenSource.tokens = map[string]authenticationv1.TokenRequestStatus{rc.audience(): {
 		Token:               ".eyJpc3MiOiJ4In0.",
@@ -70,7 +61,7 @@ func (rc *reconciliation) stubToken() {
 }
 
 // refreshCluster reloads the cluster from the fake client and keeps the in-memory status.
-func (rc *reconciliation) refreshCluster(t *testing.T) {
+func (rc *testReconciliation) refreshCluster(t *testing.T) {
 	t.Helper()
 	status := rc.cluster.Status
 	if err := rc.client.Get(t.Context(), client.ObjectKeyFromObject(rc.cluster), rc.cluster); err != nil {
@@ -207,7 +198,7 @@ func TestVolumeIsRetainedOnceBound(t *testing.T) {
 		}
 		pvc.Status.Phase = phase
 		rc.observed.pvcs = map[string]*corev1.PersistentVolumeClaim{pvc.Name: pvc}
-		if err := rc.reconcileStorage(t.Context()); err != nil {
+		if err := rc.reconcileStorage(t.Context(), rc.observed.pvcs); err != nil {
 			t.Fatal(err)
 		}
 		volume.Spec.ClaimRef.UID = pvc.UID
@@ -243,7 +234,7 @@ func TestResizeFailureDoesNotBlockVolumeRetention(t *testing.T) {
 	restored := original.DeepCopy()
 	restored.Name, restored.Spec.VolumeName = "data-bao-1", "b"
 	rc := newTestReconciliation(t, c, original, restored)
-	if err := errors.Join(rc.refreshWorkloads(t.Context()), rc.reconcileStorage(t.Context())); err != nil {
+	if err := errors.Join(rc.refreshWorkloads(t.Context()), rc.reconcileStorage(t.Context(), rc.observed.pvcs)); err != nil {
 		t.Fatal(err)
 	}
 	if err := rc.client.Get(t.Context(), client.ObjectKeyFromObject(restored), restored); err != nil ||

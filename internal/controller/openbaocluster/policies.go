@@ -39,12 +39,12 @@ const approvalRule = `path %s {
 
 // managedPolicies returns the text of each managed policy by name: the controller's policy, which
 // covers both upgrade strategies, the backup policies and one provider policy per KMS key.
-func (rc *reconciliation) managedPolicies() map[string]string {
+func (sc *clusterScope) managedPolicies() map[string]string {
 	policies := map[string]string{authMount: controllerPolicy, snapshotPolicyName: snapshotPolicy, caBackupMount: caBackupPolicy}
-	if keys := rc.cluster.Spec.KMSKeys; len(keys) > 0 {
+	if keys := sc.cluster.Spec.KMSKeys; len(keys) > 0 {
 		policies[keysPolicyName] = renderKeysPolicy(keys)
 	}
-	for _, key := range rc.cluster.Spec.KMSKeys {
+	for _, key := range sc.cluster.Spec.KMSKeys {
 		policies[key.MountPath+"/"+key.KeyName] = policy.Render(key.MountPath, key.KeyName)
 	}
 	return policies
@@ -62,13 +62,13 @@ func renderApprovalPolicy(policies map[string]string) string {
 
 // policyReconciler keeps the managed policies in OpenBao equal to their approved text.
 type policyReconciler struct {
-	*reconciliation
+	*clusterScope
 	connector *connector
 	observed  observedState
 }
 
-func newPolicyReconciler(rc *reconciliation, connector *connector, observed observedState) *policyReconciler {
-	return &policyReconciler{reconciliation: rc, connector: connector, observed: observed}
+func newPolicyReconciler(sc *clusterScope, connector *connector, observed observedState) *policyReconciler {
+	return &policyReconciler{clusterScope: sc, connector: connector, observed: observed}
 }
 
 // reconcile periodically restores the managed policies and reports the result in the
@@ -102,7 +102,7 @@ func (r *policyReconciler) reconcile(ctx context.Context) {
 		due = s.LastVerified.Add(policyVerifyInterval)
 	}
 	if wait := due.Sub(r.now()); wait > 0 && wait <= policyVerifyInterval { // A longer wait indicates clock skew.
-		r.requeueAfter = min(r.requeueAfter, wait)
+		r.requeueWithin(wait)
 		return
 	}
 	observed, err := restorePolicies(ctx, node, desired)

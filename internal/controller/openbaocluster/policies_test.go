@@ -21,7 +21,7 @@ func TestPoliciesAreFrozenAndCommentFree(t *testing.T) {
 		"baokms-admin":      "sha256:e0506ab6e68290954e3684eba0a68808fac1189701c9aac24763ae39a5f23269",
 		"transit/workload":  "sha256:1f031a4329f3e824d21cfa9fdae323f0469afd2c413eab204669cc1924c8008f",
 	}
-	rc := &reconciliation{cluster: &v1alpha1.OpenBaoCluster{}}
+	rc := newClusterScope(&Reconciler{}, &v1alpha1.OpenBaoCluster{})
 	rc.cluster.Spec.KMSKeys = []v1alpha1.KMSKey{{MountPath: "transit", KeyName: "workload"}}
 	policies := rc.managedPolicies()
 	policies[approvalPolicyName] = renderApprovalPolicy(rc.managedPolicies())

@@ -35,10 +35,10 @@ const minCAValidity = 14 * 24 * time.Hour
 
 // readRequiredSecret returns the data of the Secret that a spec field names, or a problem if the Secret
 // or one of keys is missing.
-func (rc *reconciliation) readRequiredSecret(
+func (sc *clusterScope) readRequiredSecret(
 	ctx context.Context, field, name string, keys ...string,
 ) (map[string][]byte, *initWait, error) {
-	secret, err := rc.getSecret(ctx, name)
+	secret, err := sc.getSecret(ctx, name)
 	if apierrors.IsNotFound(err) {
 		return nil, newInitWait(reasonSecretMissing, "Secret %s (%s) does not exist. Create or restore it.", name, field), nil
 	}
@@ -53,12 +53,12 @@ func (rc *reconciliation) readRequiredSecret(
 	return secret.Data, nil, nil
 }
 
-func (rc *reconciliation) checkStorageClass(ctx context.Context) (*initWait, error) {
-	class := rc.cluster.Spec.Storage.StorageClassName
+func (sc *clusterScope) checkStorageClass(ctx context.Context) (*initWait, error) {
+	class := sc.cluster.Spec.Storage.StorageClassName
 	if class == nil {
 		return nil, nil
 	}
-	err := rc.apiReader.Get(ctx, client.ObjectKey{Name: *class}, &storagev1.StorageClass{})
+	err := sc.apiReader.Get(ctx, client.ObjectKey{Name: *class}, &storagev1.StorageClass{})
 	if apierrors.IsNotFound(err) {
 		return newInitWait(reasonStorageClassMissing,
 			"StorageClass %s (spec.storage.storageClassName) does not exist, so no volume can be provisioned. "+
@@ -72,14 +72,14 @@ func (rc *reconciliation) checkStorageClass(ctx context.Context) (*initWait, err
 
 // prerequisiteReconciler watches the certificates and the StorageClass of an initialized cluster.
 type prerequisiteReconciler struct {
-	*reconciliation
+	*clusterScope
 	tls       tlsState
 	connector *connector
 	observed  observedState
 }
 
-func newPrerequisiteReconciler(rc *reconciliation, tls tlsState, observed observedState) *prerequisiteReconciler {
-	return &prerequisiteReconciler{reconciliation: rc, tls: tls, connector: newConnector(rc, tls), observed: observed}
+func newPrerequisiteReconciler(sc *clusterScope, tls tlsState, observed observedState) *prerequisiteReconciler {
+	return &prerequisiteReconciler{clusterScope: sc, tls: tls, connector: newConnector(sc, tls), observed: observed}
 }
 
 // reconcile sets status.certificates and the PrerequisitesMet condition.

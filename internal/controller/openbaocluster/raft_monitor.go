@@ -47,7 +47,7 @@ func (m *raftMonitor) Reconcile(ctx context.Context, req reconcile.Request) (rec
 	if err := m.reconciler.client.Get(ctx, req.NamespacedName, c); err != nil {
 		return reconcile.Result{}, client.IgnoreNotFound(err)
 	}
-	changed, err := m.reconciler.newReconciliation(c).hasRaftChanged(ctx)
+	changed, err := newClusterScope(m.reconciler, c).hasRaftChanged(ctx)
 	if err != nil { // The next full reconciliation reports the cause in a condition.
 		log.FromContext(ctx).V(1).Info("Skipped the Raft check", "error", err)
 	}
@@ -60,20 +60,20 @@ func (m *raftMonitor) Reconcile(ctx context.Context, req reconcile.Request) (rec
 	return reconcile.Result{RequeueAfter: raftMonitorInterval}, nil
 }
 
-func (rc *reconciliation) hasRaftChanged(ctx context.Context) (bool, error) {
-	status := rc.cluster.Status
+func (sc *clusterScope) hasRaftChanged(ctx context.Context) (bool, error) {
+	status := sc.cluster.Status
 	// A single node cannot be partitioned, and a cluster without a leader is already being polled.
 	if len(status.Members) < 2 || status.Voters == nil {
 		return false, nil
 	}
-	workloads, err := rc.observe(ctx)
+	workloads, err := sc.observe(ctx)
 	if err != nil {
 		return false, err
 	}
-	secret, err := rc.getSecret(ctx, render.TLSSecretName(rc.cluster))
+	secret, err := sc.getSecret(ctx, render.TLSSecretName(sc.cluster))
 	if err != nil {
 		return false, err
 	}
-	observed := newConnector(rc, tlsState{data: secret.Data}).observeRaft(ctx, workloads)
+	observed := newConnector(sc, tlsState{data: secret.Data}).observeRaft(ctx, workloads)
 	return observed.raft == nil || !slices.Equal(observed.members(), status.Members), nil
 }

@@ -121,13 +121,13 @@ type initJobMessages struct {
 }
 
 // evaluateInitJob returns the result of a successful Job, and otherwise the reason to wait.
-func (rc *reconciliation) evaluateInitJob(ctx context.Context, job *batchv1.Job, m initJobMessages) (snapshot.Result, *initWait, error) {
+func (sc *clusterScope) evaluateInitJob(ctx context.Context, job *batchv1.Job, m initJobMessages) (snapshot.Result, *initWait, error) {
 	finishedAt, succeeded := jobResult(job)
 	if finishedAt.IsZero() {
-		wait, err := rc.describeUnfinishedJob(ctx, job, m)
+		wait, err := sc.describeUnfinishedJob(ctx, job, m)
 		return snapshot.Result{}, wait, err
 	}
-	report, err := rc.readJobReport(ctx, job)
+	report, err := sc.readJobReport(ctx, job)
 	if err != nil || succeeded {
 		return report.Result, nil, err
 	}
@@ -136,13 +136,13 @@ func (rc *reconciliation) evaluateInitJob(ctx context.Context, job *batchv1.Job,
 		job.Name, formatMessage(report.Error), remedy), nil
 }
 
-func (rc *reconciliation) describeUnfinishedJob(ctx context.Context, job *batchv1.Job, m initJobMessages) (*initWait, error) {
-	if detail, err := rc.diagnoseJobStart(ctx, job); detail != "" || err != nil {
+func (sc *clusterScope) describeUnfinishedJob(ctx context.Context, job *batchv1.Job, m initJobMessages) (*initWait, error) {
+	if detail, err := sc.diagnoseJobStart(ctx, job); detail != "" || err != nil {
 		return newInitWait(m.failureReason, "Job %s cannot start: %s.", job.Name, detail), err
 	}
 	// Keep reporting a failure during its retry, so that the Degraded alert does not reset.
-	previous := findCondition(rc.cluster.Status.Conditions, v1alpha1.ConditionInitialized)
-	if requiresIntervention[previous.Reason] && previous.ObservedGeneration == rc.cluster.Generation {
+	previous := findCondition(sc.cluster.Status.Conditions, v1alpha1.ConditionInitialized)
+	if requiresIntervention[previous.Reason] && previous.ObservedGeneration == sc.cluster.Generation {
 		return &initWait{reason: previous.Reason, message: previous.Message}, nil
 	}
 	return m.running, nil

@@ -34,15 +34,18 @@ const drillRetryDelay = 15 * time.Minute
 
 // drillReconciler verifies the snapshots by restoring them in a Job.
 type drillReconciler struct {
-	*reconciliation
+	*clusterScope
 	connector *connector
 	observed  observedState
-	// isSpecUsable is false while the seal is invalid, an upgrade is blocked or a revision is unproven.
-	isSpecUsable bool
+	// seal is nil if a new pod might not unseal.
+	seal    *validatedSeal
+	rollout rolloutState
 }
 
-func newDrillReconciler(rc *reconciliation, connector *connector, observed observedState, isSpecUsable bool) *drillReconciler {
-	return &drillReconciler{reconciliation: rc, connector: connector, observed: observed, isSpecUsable: isSpecUsable}
+func newDrillReconciler(
+	sc *clusterScope, connector *connector, observed observedState, seal *validatedSeal, rollout rolloutState,
+) *drillReconciler {
+	return &drillReconciler{clusterScope: sc, connector: connector, observed: observed, seal: seal, rollout: rollout}
 }
 
 // reconcile runs one drill at a time and reports the latest result.
@@ -119,7 +122,8 @@ func (r *drillReconciler) isDrillDue() bool {
 
 // canStartDrill postpones a drill that would fail for a cause that another condition reports.
 func (r *drillReconciler) canStartDrill() bool {
-	return r.observed.raft != nil && r.isSpecUsable && r.cluster.Status.LastSnapshot != nil && !hasSnapshotWithOldSealKey(r.cluster)
+	return r.observed.raft != nil && r.seal != nil && r.rollout.upgradeBlocked == nil && !r.rollout.unproven &&
+		r.cluster.Status.LastSnapshot != nil && !hasSnapshotWithOldSealKey(r.cluster)
 }
 
 // startDrill replaces the earlier Jobs with a new one. It returns a problem if OpenBao fails to encrypt

@@ -2,7 +2,6 @@ package openbaocluster
 
 import (
 	"cmp"
-	"context"
 	"maps"
 	"slices"
 	"time"
@@ -66,28 +65,6 @@ func findRestartBlocker(c *v1alpha1.OpenBaoCluster, tls tlsState, seal *validate
 	return ""
 }
 
-// reconcileRevisions sets rc.revisions and their status fields. It makes update the last good
-// revision once that is proven.
-func (rc *reconciliation) reconcileRevisions(ctx context.Context, update render.Revision) error {
-	rc.revisions = revisions{update: update, lastGood: rc.observed.recordedLastGood()}
-	if rc.revisions.isUnproven() {
-		// A stale cache could hide the pod that is already trying the revision.
-		var err error
-		if rc.observed.workloadState, err = rc.readWorkloads(ctx, rc.apiReader, rc.observed.workloadState); err != nil {
-			return err
-		}
-		rc.revisions.lastGood = rc.observed.recordedLastGood()
-	}
-	if rc.observed.isUpdateProven(rc.revisions) || rc.cluster.Annotations[annotationAcceptRevision] == update.Name {
-		rc.revisions.lastGood = &update
-	}
-	rc.cluster.Status.UpdateRevision, rc.cluster.Status.LastGoodRevision = update.Name, ""
-	if lastGood := rc.revisions.lastGood; lastGood != nil {
-		rc.cluster.Status.LastGoodRevision = lastGood.Name
-	}
-	return nil
-}
-
 func (w workloadState) recordedLastGood() *render.Revision {
 	return cmp.Or(render.LastGoodRevision(w.voters), render.LastGoodRevision(w.readReplicas))
 }
@@ -112,7 +89,7 @@ func (o observedState) isUpdateProven(revisions revisions) bool {
 
 // rolloutPlanner chooses the next change to the nodes and reports the progress of the rollout.
 type rolloutPlanner struct {
-	*reconciliation
+	*clusterScope
 	tls       tlsState
 	observed  observedState
 	phase     initPhase
@@ -123,10 +100,10 @@ type rolloutPlanner struct {
 }
 
 func newRolloutPlanner(
-	rc *reconciliation, tls tlsState, observed observedState, phase initPhase, revisions revisions, restartsBlocked string, upgradeBlocked error,
+	sc *clusterScope, tls tlsState, observed observedState, phase initPhase, revisions revisions, restartsBlocked string, upgradeBlocked error,
 ) *rolloutPlanner {
 	return &rolloutPlanner{
-		reconciliation:  rc,
+		clusterScope:    sc,
 		tls:             tls,
 		observed:        observed,
 		phase:           phase,

@@ -23,7 +23,7 @@ import (
 
 // newDeployedReconciliation returns a reconciliation of three ready voters whose revision, with
 // version 2.7.2, is the last good one. bao-0 is the leader.
-func newDeployedReconciliation(t *testing.T) *reconciliation {
+func newDeployedReconciliation(t *testing.T) *testReconciliation {
 	t.Helper()
 	c := &v1alpha1.OpenBaoCluster{Spec: v1alpha1.OpenBaoClusterSpec{Version: "2.7.2", Replicas: 3}}
 	c.Spec.Storage.Size, c.Status.ClusterID = resource.MustParse("1Gi"), "original"
@@ -208,14 +208,14 @@ func TestOnlyYesReplacesVolume(t *testing.T) {
 
 func TestSizeChangeOrphansPodsOfOneStatefulSet(t *testing.T) {
 	for name, c := range map[string]struct {
-		arrange       func(*reconciliation)
+		arrange       func(*testReconciliation)
 		wantDeletions int
 	}{
-		"healthy cluster":           {func(*reconciliation) {}, 1},
-		"same size":                 {func(rc *reconciliation) { rc.cluster.Spec.Storage.Size = resource.MustParse("1024Mi") }, 0},
-		"no leader":                 {func(rc *reconciliation) { rc.observed.raft = nil }, 0},
-		"unproven revision":         {func(rc *reconciliation) { rc.revisions.update.Name = "new" }, 0},
-		"other StatefulSet missing": {func(rc *reconciliation) { rc.observed.voters = nil }, 0},
+		"healthy cluster":           {func(*testReconciliation) {}, 1},
+		"same size":                 {func(rc *testReconciliation) { rc.cluster.Spec.Storage.Size = resource.MustParse("1024Mi") }, 0},
+		"no leader":                 {func(rc *testReconciliation) { rc.observed.raft = nil }, 0},
+		"unproven revision":         {func(rc *testReconciliation) { rc.revisions.update.Name = "new" }, 0},
+		"other StatefulSet missing": {func(rc *testReconciliation) { rc.observed.voters = nil }, 0},
 	} {
 		rc, deletions := newDeployedReconciliation(t), 0
 		rc.cluster.Spec.Storage.Size = resource.MustParse("2Gi")

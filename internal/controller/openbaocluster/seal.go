@@ -31,7 +31,7 @@ const (
 
 // sealReconciler reports a valid seal and rotates its static key.
 type sealReconciler struct {
-	*reconciliation
+	*clusterScope
 	tls       tlsState
 	connector *connector
 	observed  observedState
@@ -40,14 +40,14 @@ type sealReconciler struct {
 	rolledOut bool
 }
 
-func newSealReconciler(rc *reconciliation, tls tlsState, observed observedState, seal validatedSeal, rolledOut bool) *sealReconciler {
+func newSealReconciler(sc *clusterScope, tls tlsState, observed observedState, seal validatedSeal, rolledOut bool) *sealReconciler {
 	return &sealReconciler{
-		reconciliation: rc,
-		tls:            tls,
-		connector:      newConnector(rc, tls),
-		observed:       observed,
-		seal:           seal,
-		rolledOut:      rolledOut,
+		clusterScope: sc,
+		tls:          tls,
+		connector:    newConnector(sc, tls),
+		observed:     observed,
+		seal:         seal,
+		rolledOut:    rolledOut,
 	}
 }
 

@@ -28,16 +28,16 @@ type validatedSeal struct {
 
 // sealValidator checks whether a new pod can unseal with spec.seal.
 type sealValidator struct {
-	*reconciliation
+	*clusterScope
 	observed workloadState
 }
 
-func newSealValidator(rc *reconciliation, observed workloadState) *sealValidator {
-	return &sealValidator{reconciliation: rc, observed: observed}
+func newSealValidator(sc *clusterScope, observed workloadState) *sealValidator {
+	return &sealValidator{clusterScope: sc, observed: observed}
 }
 
-// reconcile returns the validated seal. If a new pod might not unseal, it returns nil and reports the
-// cause in the SealReady condition or the error.
+// reconcile returns the validated seal. If a new pod might not unseal, it returns nil and reports
+// the cause in the SealReady condition or the error.
 func (v *sealValidator) reconcile(ctx context.Context) (*validatedSeal, error) {
 	seal, problem, err := v.checkSeal(ctx)
 	if problem != nil {

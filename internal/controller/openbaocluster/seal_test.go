@@ -24,7 +24,7 @@ import (
 
 // sealFixture is a healthy single-voter cluster with the static key "old". Its Secret also has "new".
 type sealFixture struct {
-	*reconciliation
+	*testReconciliation
 	t         *testing.T
 	secret    *corev1.Secret
 	writes    func() []recordedWrite
@@ -40,7 +40,7 @@ func newSealFixture(t *testing.T) *sealFixture {
 		"old": []byte(strings.Repeat("o", 32)),
 		"new": []byte(strings.Repeat("n", 32)),
 	}}
-	f := &sealFixture{reconciliation: newTestReconciliation(t, c, secret), t: t, secret: secret}
+	f := &sealFixture{testReconciliation: newTestReconciliation(t, c, secret), t: t, secret: secret}
 	f.writes = f.recordOpenBaoWrites(t, func(w http.ResponseWriter, _ *http.Request) {
 		_, _ = io.WriteString(w, `{"type": "static", "data": {"ciphertext": "vault:v1:canary"}}`)
 	})
@@ -83,12 +83,12 @@ func (f *sealFixture) enableDrills() {
 func (f *sealFixture) reconcileTwice() {
 	f.t.Helper()
 	for range 2 {
-		seal, err := newSealValidator(f.reconciliation, f.observed.workloadState).reconcile(f.t.Context())
+		seal, err := newSealValidator(f.clusterScope, f.observed.workloadState).reconcile(f.t.Context())
 		f.must(err)
 		f.restartsBlocked = findRestartBlocker(f.cluster, f.tls, seal, f.now())
-		f.must(newDrillReconciler(f.reconciliation, f.connector(), f.observed, seal != nil).reconcile(f.t.Context()))
+		f.must(newDrillReconciler(f.clusterScope, f.connector(), f.observed, seal, rolloutState{}).reconcile(f.t.Context()))
 		if seal != nil {
-			f.must(newSealReconciler(f.reconciliation, f.tls, f.observed, *seal, f.rolledOut).reconcile(f.t.Context()))
+			f.must(newSealReconciler(f.clusterScope, f.tls, f.observed, *seal, f.rolledOut).reconcile(f.t.Context()))
 		}
 	}
 }

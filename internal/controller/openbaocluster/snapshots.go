@@ -20,16 +20,16 @@ import (
 // after creating the Job.
 const annotationSnapshot = "kms.baokms.io/snapshot"
 
-// backupReconciler manages the snapshots and tracks whether they contain the KMS keys and the TLS CA.
+// backupReconciler takes snapshots and tracks whether they contain the KMS keys and the TLS CA.
 type backupReconciler struct {
-	*reconciliation
+	*clusterScope
 	tls       tlsState
 	connector *connector
 	observed  observedState
 }
 
-func newBackupReconciler(rc *reconciliation, tls tlsState, observed observedState) *backupReconciler {
-	return &backupReconciler{reconciliation: rc, tls: tls, connector: newConnector(rc, tls), observed: observed}
+func newBackupReconciler(sc *clusterScope, tls tlsState, observed observedState) *backupReconciler {
+	return &backupReconciler{clusterScope: sc, tls: tls, connector: newConnector(sc, tls), observed: observed}
 }
 
 // reconcile reports the state of the snapshots and KMS keys, and takes a snapshot if the last

@@ -26,25 +26,25 @@ const onlineResizeTimeout = 5 * time.Minute
 
 // reconcileStorage retains the PVs, expands the PVCs to spec.storage.size and sets the StorageReady
 // condition. Restarts for offline expansion are left to the membershipReconciler.
-func (rc *reconciliation) reconcileStorage(ctx context.Context) error {
-	size, resizing, failed := rc.cluster.Spec.Storage.Size, []string{}, false
-	for _, name := range slices.Sorted(maps.Keys(rc.observed.pvcs)) {
-		pvc := rc.observed.pvcs[name]
+func (sc *clusterScope) reconcileStorage(ctx context.Context, pvcs map[string]*corev1.PersistentVolumeClaim) error {
+	size, resizing, failed := sc.cluster.Spec.Storage.Size, []string{}, false
+	for _, name := range slices.Sorted(maps.Keys(pvcs)) {
+		pvc := pvcs[name]
 		if !pvc.DeletionTimestamp.IsZero() || pvc.Status.Phase != corev1.ClaimBound {
 			continue // Only a bound PVC can be resized.
 		}
-		if pvc.Annotations[annotationRetained] != pvc.Spec.VolumeName && !canDeleteVolumes(rc.cluster) {
-			if err := rc.retainVolume(ctx, pvc); err != nil {
+		if pvc.Annotations[annotationRetained] != pvc.Spec.VolumeName && !canDeleteVolumes(sc.cluster) {
+			if err := sc.retainVolume(ctx, pvc); err != nil {
 				return err
 			}
 			continue // The patch made the observed resourceVersion stale.
 		}
 		if needsNewRequest(pvc, size) {
-			err := rc.writer.Merge(ctx, pvc, map[string]any{
+			err := sc.writer.Merge(ctx, pvc, map[string]any{
 				"spec": map[string]any{"resources": map[string]any{"requests": map[string]any{"storage": size.String()}}},
 			})
 			if apierrors.IsForbidden(err) || apierrors.IsInvalid(err) {
-				rc.markFalse(v1alpha1.ConditionStorageReady, reasonResizeFailed,
+				sc.markFalse(v1alpha1.ConditionStorageReady, reasonResizeFailed,
 					"%s. Set allowVolumeExpansion in the StorageClass if its driver supports expansion. Otherwise, "+
 						"revert spec.storage.size or replace the volumes; see docs/openbao/scale.md.", formatError(err))
 				failed = true
@@ -56,7 +56,7 @@ func (rc *reconciliation) reconcileStorage(ctx context.Context) error {
 		}
 		if capacity := pvc.Status.Capacity[corev1.ResourceStorage]; capacity.Cmp(size) < 0 {
 			if failure := resizeFailure(pvc); failure != "" {
-				rc.markFalse(v1alpha1.ConditionStorageReady, reasonResizeFailed,
+				sc.markFalse(v1alpha1.ConditionStorageReady, reasonResizeFailed,
 					"PVC %s cannot be expanded to %s: %s. Decrease spec.storage.size to cancel the expansion.", name, size.String(), failure)
 				failed = true
 				continue
@@ -68,10 +68,10 @@ func (rc *reconciliation) reconcileStorage(ctx context.Context) error {
 		return nil
 	}
 	if len(resizing) > 0 {
-		rc.markFalse(v1alpha1.ConditionStorageReady, reasonResizing, "Expanding %s to %s.", strings.Join(resizing, ", "), size.String())
+		sc.markFalse(v1alpha1.ConditionStorageReady, reasonResizing, "Expanding %s to %s.", strings.Join(resizing, ", "), size.String())
 		return nil
 	}
-	rc.markTrue(v1alpha1.ConditionStorageReady, reasonVolumesReady, "Every bound volume has a capacity of at least %s.", size.String())
+	sc.markTrue(v1alpha1.ConditionStorageReady, reasonVolumesReady, "Every bound volume has a capacity of at least %s.", size.String())
 	return nil
 }
 
@@ -106,44 +106,44 @@ func (w workloadState) needsRestartForResize(pvc *corev1.PersistentVolumeClaim, 
 
 // retainVolume sets the PV's reclaim policy to Retain, so that deleting the namespace does not
 // destroy the keys.
-func (rc *reconciliation) retainVolume(ctx context.Context, pvc *corev1.PersistentVolumeClaim) error {
-	if err := rc.setReclaimPolicy(ctx, pvc, corev1.PersistentVolumeReclaimRetain); err != nil {
+func (sc *clusterScope) retainVolume(ctx context.Context, pvc *corev1.PersistentVolumeClaim) error {
+	if err := sc.setReclaimPolicy(ctx, pvc, corev1.PersistentVolumeReclaimRetain); err != nil {
 		return err
 	}
-	return rc.writer.Annotate(ctx, pvc, annotationRetained, pvc.Spec.VolumeName)
+	return sc.writer.Annotate(ctx, pvc, annotationRetained, pvc.Spec.VolumeName)
 }
 
 // retainSnapshotVolume makes the snapshots on a PVC survive the deletion of the namespace.
-func (rc *reconciliation) retainSnapshotVolume(ctx context.Context) error {
-	name, pvc := rc.cluster.Spec.Snapshots.ClaimName, &corev1.PersistentVolumeClaim{}
+func (sc *clusterScope) retainSnapshotVolume(ctx context.Context) error {
+	name, pvc := sc.cluster.Spec.Snapshots.ClaimName, &corev1.PersistentVolumeClaim{}
 	if name == "" {
 		return nil
 	}
-	if err := rc.apiReader.Get(ctx, objectKey(rc.cluster.Namespace, name), pvc); client.IgnoreNotFound(err) != nil {
+	if err := sc.apiReader.Get(ctx, objectKey(sc.cluster.Namespace, name), pvc); client.IgnoreNotFound(err) != nil {
 		return fmt.Errorf("reading PVC %s: %w", name, err)
 	}
 	if pvc.Status.Phase != corev1.ClaimBound {
 		return nil
 	}
-	return rc.setReclaimPolicy(ctx, pvc, corev1.PersistentVolumeReclaimRetain)
+	return sc.setReclaimPolicy(ctx, pvc, corev1.PersistentVolumeReclaimRetain)
 }
 
 // deleteVolume irreversibly deletes a PVC and, through the reclaim policy, its PV.
-func (rc *reconciliation) deleteVolume(ctx context.Context, pvc *corev1.PersistentVolumeClaim) error {
+func (sc *clusterScope) deleteVolume(ctx context.Context, pvc *corev1.PersistentVolumeClaim) error {
 	if pvc.Spec.VolumeName != "" {
-		if err := rc.setReclaimPolicy(ctx, pvc, corev1.PersistentVolumeReclaimDelete); err != nil {
+		if err := sc.setReclaimPolicy(ctx, pvc, corev1.PersistentVolumeReclaimDelete); err != nil {
 			return err
 		}
 	}
-	return rc.writer.Delete(ctx, pvc)
+	return sc.writer.Delete(ctx, pvc)
 }
 
 // setReclaimPolicy updates the PV only if it is bound to this PVC's UID.
-func (rc *reconciliation) setReclaimPolicy(
+func (sc *clusterScope) setReclaimPolicy(
 	ctx context.Context, pvc *corev1.PersistentVolumeClaim, policy corev1.PersistentVolumeReclaimPolicy,
 ) error {
 	volume := &corev1.PersistentVolume{}
-	err := rc.apiReader.Get(ctx, client.ObjectKey{Name: pvc.Spec.VolumeName}, volume)
+	err := sc.apiReader.Get(ctx, client.ObjectKey{Name: pvc.Spec.VolumeName}, volume)
 	if apierrors.IsNotFound(err) {
 		return nil
 	}
@@ -153,5 +153,5 @@ func (rc *reconciliation) setReclaimPolicy(
 	if ref := volume.Spec.ClaimRef; ref == nil || ref.UID != pvc.UID || volume.Spec.PersistentVolumeReclaimPolicy == policy {
 		return nil
 	}
-	return rc.writer.Merge(ctx, volume, map[string]any{"spec": map[string]any{"persistentVolumeReclaimPolicy": policy}})
+	return sc.writer.Merge(ctx, volume, map[string]any{"spec": map[string]any{"persistentVolumeReclaimPolicy": policy}})
 }

@@ -16,13 +16,13 @@ import (
 
 // trafficReconciler decides which pods receive traffic from clients and from other nodes.
 type trafficReconciler struct {
-	*reconciliation
+	*clusterScope
 	observed observedState
 	phase    initPhase
 }
 
-func newTrafficReconciler(rc *reconciliation, observed observedState, phase initPhase) *trafficReconciler {
-	return &trafficReconciler{reconciliation: rc, observed: observed, phase: phase}
+func newTrafficReconciler(sc *clusterScope, observed observedState, phase initPhase) *trafficReconciler {
+	return &trafficReconciler{clusterScope: sc, observed: observed, phase: phase}
 }
 
 // reconcile labels the pods that may serve clients and sets the inputs of the
@@ -120,10 +120,10 @@ func (r *trafficReconciler) deleteDisabledNetworkPolicies(ctx context.Context) e
 
 // markForeignPod sets RaftHealthy and returns true if a pod belongs to another OpenBao cluster. The
 // controller does not replace the volume by itself, because it may hold that cluster's only data.
-func (rc *reconciliation) markForeignPod(observed observedState) bool {
+func (sc *clusterScope) markForeignPod(observed observedState) bool {
 	for _, name := range slices.Sorted(maps.Keys(observed.health)) {
 		if observed.podIdentity(name) == decide.IdentityForeign {
-			rc.markFalse(v1alpha1.ConditionRaftHealthy, reasonForeignNode,
+			sc.markFalse(v1alpha1.ConditionRaftHealthy, reasonForeignNode,
 				"%s reports cluster ID %s instead of %s. It was initialized separately or has another cluster's volume. "+
 					"To discard its data, run %s. See docs/openbao/troubleshoot.md.",
 				name, observed.health[name].ClusterID, observed.clusterID, observed.replaceCommand(name))

@@ -25,13 +25,13 @@ type upgradeDecision struct {
 
 // upgradeReconciler decides when the rollout of a new version or image may start.
 type upgradeReconciler struct {
-	*reconciliation
+	*clusterScope
 	tls      tlsState
 	observed observedState
 }
 
-func newUpgradeReconciler(rc *reconciliation, tls tlsState, observed observedState) *upgradeReconciler {
-	return &upgradeReconciler{reconciliation: rc, tls: tls, observed: observed}
+func newUpgradeReconciler(sc *clusterScope, tls tlsState, observed observedState) *upgradeReconciler {
+	return &upgradeReconciler{clusterScope: sc, tls: tls, observed: observed}
 }
 
 // reconcile returns the version and image that new pods may run.

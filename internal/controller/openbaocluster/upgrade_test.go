@@ -4,7 +4,6 @@ import (
 	"errors"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/openbao/openbao/api/v2"
 	appsv1 "k8s.io/api/apps/v1"
@@ -12,7 +11,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/validation"
-	"k8s.io/client-go/tools/events"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/baokms/baokms/api/v1alpha1"
@@ -25,7 +23,7 @@ var oldNodes = decide.Range{Size: 3}
 
 // newUpgradeReconciliation returns a reconciliation of a cluster that consists of oldNodes and
 // whose spec requests the given version and image.
-func newUpgradeReconciliation(strategy v1alpha1.UpgradeStrategy, version, image string) *reconciliation {
+func newUpgradeReconciliation(strategy v1alpha1.UpgradeStrategy, version, image string) *testReconciliation {
 	c := &v1alpha1.OpenBaoCluster{ObjectMeta: metav1.ObjectMeta{Name: strings.Repeat("b", 40)}}
 	c.Spec.Version, c.Spec.Image, c.Spec.Replicas, c.Spec.Upgrade.Strategy = version, image, 3, strategy
 	c.Status.Initialized, c.Status.Version = true, "2.7.2"
@@ -33,8 +31,7 @@ func newUpgradeReconciliation(strategy v1alpha1.UpgradeStrategy, version, image 
 		Annotations: map[string]string{render.AnnotationVersion: "2.7.2", render.AnnotationImage: "old"},
 	},
 		Spec: corev1.PodSpec{Containers: []corev1.Container{{Image: "mirror.example/old"}}}}
-	rc := &reconciliation{Reconciler: &Reconciler{now: time.Now, recorder: events.NewFakeRecorder(9)}, cluster: c}
-	rc.resetObserved()
+	rc := newOfflineReconciliation(c)
 	rc.observed.voters = &appsv1.StatefulSet{
 		Spec:   appsv1.StatefulSetSpec{Replicas: new(int32(3)), Ordinals: &appsv1.StatefulSetOrdinals{}, Template: *template.DeepCopy()},
 		Status: appsv1.StatefulSetStatus{UpdateRevision: "1"},
@@ -50,14 +47,14 @@ func newUpgradeReconciliation(strategy v1alpha1.UpgradeStrategy, version, image 
 }
 
 // setDeployedVersion simulates applying a version and image to the StatefulSet.
-func (rc *reconciliation) setDeployedVersion(version, image string) {
+func (rc *testReconciliation) setDeployedVersion(version, image string) {
 	rc.observed.voters.Spec.Template.Annotations[render.AnnotationVersion],
 		rc.observed.voters.Spec.Template.Annotations[render.AnnotationImage] = version, image
 }
 
 // expectUpgradeStep runs reconcileUpgrade and checks the effective version, image and desired
 // voters.
-func (rc *reconciliation) expectUpgradeStep(t *testing.T, version, image string, nodes decide.Range) {
+func (rc *testReconciliation) expectUpgradeStep(t *testing.T, version, image string, nodes decide.Range) {
 	t.Helper()
 	effective, err := rc.reconcileUpgrade(t.Context())
 	if err != nil || effective.Spec.Version != version || effective.Spec.Image != image {

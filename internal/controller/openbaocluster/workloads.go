@@ -3,13 +3,11 @@ package openbaocluster
 import (
 	"context"
 	"errors"
-	"slices"
 
 	"k8s.io/apimachinery/pkg/api/meta"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/baokms/baokms/api/v1alpha1"
-	"github.com/baokms/baokms/internal/controller/openbaocluster/apply"
 	"github.com/baokms/baokms/internal/controller/openbaocluster/decide"
 	"github.com/baokms/baokms/internal/controller/openbaocluster/render"
 )
@@ -18,68 +16,117 @@ func objectKey(namespace, name string) client.ObjectKey {
 	return client.ObjectKey{Namespace: namespace, Name: name}
 }
 
-// reconcileWorkloads applies the cluster's objects and performs the next membership change. Each
-// stage depends on the previous one, so it stops at the first error.
-func (rc *reconciliation) reconcileWorkloads(ctx context.Context) error {
-	plan, err := newInitPlanner(rc, rc.observed.workloadState).reconcile(ctx)
-	rc.initPhase = plan.phase
-	desired := plan.desired
-	if err != nil || desired == nil {
-		return err
-	}
-	if desired.AuthRequests, err = rc.buildAuthRequests(ctx); err != nil {
-		return err
-	}
-	desired.ApprovalPolicy = renderApprovalPolicy(rc.managedPolicies())
-
-	if rc.cluster.Status.Initialized {
-		rc.observed = rc.connector().observeRaft(ctx, rc.observed.workloadState)
-		rc.cluster.Status.Members = rc.observed.members()
-	}
-	if err := newTrafficReconciler(rc, rc.observed, plan.phase).reconcile(ctx, desired); err != nil {
-		return err
-	}
-	upgrade, err := newUpgradeReconciler(rc, rc.tls, rc.observed).reconcile(ctx)
-	rc.upgradeBlocked = upgrade.blocked
-	if err != nil {
-		return err
-	}
-	effective := rc.tls.withEffectiveSecret(upgrade.effective)
-	if !render.ReloadsCertificates(effective) {
-		if desired.ReloaderImage, err = rc.managerImage(ctx); err != nil {
-			return err
-		}
-	}
-	if err := rc.reconcileRevisions(ctx, render.NewRevision(effective, *desired)); err != nil {
-		return err
-	}
-	planner := newRolloutPlanner(rc, rc.tls, rc.observed, plan.phase, rc.revisions, rc.restartsBlocked, upgrade.blocked)
-	step := planner.planNextStep(desired)
-	planner.selectTemplates(desired, step)
-	rc.rolledOut = step.Converged && meta.IsStatusConditionTrue(rc.cluster.Status.Conditions, v1alpha1.ConditionRaftHealthy)
-	objects := newObjectReconciler(rc, rc.observed, rc.revisions, rc.restartsBlocked)
-	if recreating, err := objects.reconcilePVCTemplates(ctx); recreating || err != nil {
-		return err
-	}
-
-	err = objects.reconcile(ctx, effective, *desired)
-	if _, ok := errors.AsType[*apply.OwnershipError](err); ok && !rc.cluster.Status.Initialized {
-		// After initialization, Available reflects only the Raft state.
-		rc.markFalse(v1alpha1.ConditionAvailable, reasonOwnershipConflict, "%s.", formatError(err))
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	objects.clearOwnershipConflict()
-	membership := newMembershipReconciler(rc, rc.connector(), rc.observed)
-	if err := membership.reconcile(ctx, step); err != nil {
-		return err
-	}
-	rc.steppedDown = step.Action == decide.StepDown
-	return errors.Join(membership.reconcileReadReplicaRemoval(ctx), membership.deletePodsWithoutPVC(ctx), objects.pruneServerConfigs(ctx))
+// rolloutState describes the progress of a rollout to the steps that must not interfere with it.
+type rolloutState struct {
+	// upgradeBlocked is the reason why the version in the spec cannot be rolled out, if any.
+	upgradeBlocked error
+	// unproven is true if the desired revision differs from the last good one.
+	unproven bool
+	// complete is true if all nodes are healthy and run the desired revision.
+	complete bool
+	// steppedDown is true if this reconciliation made the leader step down.
+	steppedDown bool
 }
 
-func (w workloadState) hasReadyVoter() bool {
-	return slices.ContainsFunc(w.voterPodNames(), func(pod string) bool { return isPodReady(w.pods[pod]) })
+// workloadReconciler moves the pods and the Raft membership toward the spec.
+type workloadReconciler struct {
+	*clusterScope
+	tls       tlsState
+	connector *connector
+	plan      initPlan
+	// restartsBlocked is the result of findRestartBlocker.
+	restartsBlocked string
+}
+
+func newWorkloadReconciler(sc *clusterScope, tls tlsState, plan initPlan, restartsBlocked string) *workloadReconciler {
+	return &workloadReconciler{
+		clusterScope:    sc,
+		tls:             tls,
+		connector:       newConnector(sc, tls),
+		plan:            plan,
+		restartsBlocked: restartsBlocked,
+	}
+}
+
+// reconcile applies the cluster's objects and performs the next membership change. Each stage
+// depends on the previous one, so it stops at the first error. It returns the latest observation
+// and the state of the rollout, both of which reflect only the stages that have run.
+func (r *workloadReconciler) reconcile(ctx context.Context, workloads workloadState) (observedState, rolloutState, error) {
+	c, observed := r.cluster, observedState{workloadState: workloads}
+	if r.plan.desired == nil {
+		return observed, rolloutState{}, nil
+	}
+	authRequests, err := r.buildAuthRequests(ctx)
+	if err != nil {
+		return observed, rolloutState{}, err
+	}
+	desired := *r.plan.desired
+	desired.AuthRequests, desired.ApprovalPolicy = authRequests, renderApprovalPolicy(r.managedPolicies())
+
+	if c.Status.Initialized {
+		observed = r.connector.observeRaft(ctx, workloads)
+		c.Status.Members = observed.members()
+	}
+	if err := newTrafficReconciler(r.clusterScope, observed, r.plan.phase).reconcile(ctx, &desired); err != nil {
+		return observed, rolloutState{}, err
+	}
+
+	upgrade, err := newUpgradeReconciler(r.clusterScope, r.tls, observed).reconcile(ctx)
+	rollout := rolloutState{upgradeBlocked: upgrade.blocked}
+	if err != nil {
+		return observed, rollout, err
+	}
+	effective := r.tls.withEffectiveSecret(upgrade.effective)
+	if !render.ReloadsCertificates(effective) {
+		if desired.ReloaderImage, err = r.managerImage(ctx); err != nil {
+			return observed, rollout, err
+		}
+	}
+	observed, revisions, err := r.reconcileRevisions(ctx, observed, render.NewRevision(effective, desired))
+	rollout.unproven = revisions.isUnproven()
+	if err != nil {
+		return observed, rollout, err
+	}
+
+	planner := newRolloutPlanner(r.clusterScope, r.tls, observed, r.plan.phase, revisions, r.restartsBlocked, upgrade.blocked)
+	step := planner.planNextStep(&desired)
+	planner.selectTemplates(&desired, step)
+	rollout.complete = step.Converged && meta.IsStatusConditionTrue(c.Status.Conditions, v1alpha1.ConditionRaftHealthy)
+
+	objects := newObjectReconciler(r.clusterScope, observed, revisions, r.restartsBlocked)
+	if applied, err := objects.reconcile(ctx, effective, desired); !applied {
+		return observed, rollout, err
+	}
+	membership := newMembershipReconciler(r.clusterScope, r.connector, observed)
+	if err := membership.reconcile(ctx, step); err != nil {
+		return observed, rollout, err
+	}
+	rollout.steppedDown = step.Action == decide.StepDown
+	err = errors.Join(membership.reconcileReadReplicaRemoval(ctx), membership.deletePodsWithoutPVC(ctx), objects.pruneServerConfigs(ctx))
+	return observed, rollout, err
+}
+
+// reconcileRevisions returns the revisions and sets their status fields. It makes update the last
+// good revision once that is proven. The returned observation replaces observed. Both results are
+// valid even with an error.
+func (r *workloadReconciler) reconcileRevisions(
+	ctx context.Context, observed observedState, update render.Revision,
+) (observedState, revisions, error) {
+	current := revisions{update: update, lastGood: observed.recordedLastGood()}
+	if current.isUnproven() {
+		// A stale cache could hide the pod that is already trying the revision.
+		var err error
+		if observed.workloadState, err = r.readWorkloads(ctx, r.apiReader, observed.workloadState); err != nil {
+			return observed, current, err
+		}
+		current.lastGood = observed.recordedLastGood()
+	}
+	if observed.isUpdateProven(current) || r.cluster.Annotations[annotationAcceptRevision] == update.Name {
+		current.lastGood = &update
+	}
+	r.cluster.Status.UpdateRevision, r.cluster.Status.LastGoodRevision = update.Name, ""
+	if current.lastGood != nil {
+		r.cluster.Status.LastGoodRevision = current.lastGood.Name
+	}
+	return observed, current, nil
 }
