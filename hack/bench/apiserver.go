@@ -16,6 +16,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/baokms/baokms/test/framework"
+	"github.com/baokms/baokms/test/framework/testenv"
 )
 
 // secretsPerRound is the number of Secrets that each API server writes and reads in one round.
@@ -83,7 +84,7 @@ func benchmarkAPIServers(ctx context.Context, out io.Writer) (err error) {
 			return err
 		}
 		cleanups = append(cleanups, api.Stop)
-		client, err := kubernetes.NewForConfig(api.RESTConfig())
+		client, err := kubernetes.NewForConfig(testenv.RESTConfig(api))
 		if err != nil {
 			return err
 		}

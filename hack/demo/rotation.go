@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"os"
 	"time"
-
-	"k8s.io/apimachinery/pkg/util/wait"
 )
 
 const (
@@ -51,17 +49,24 @@ func (d *demo) readKeySnapshot(version int) (keySnapshot, error) {
 
 // waitForNewVersion polls the registry until the snapshot of the new version satisfies condition.
 func (d *demo) waitForNewVersion(ctx context.Context, description string, condition func(keySnapshot) bool) error {
-	var snapshot keySnapshot
-	err := wait.PollUntilContextCancel(ctx, pollInterval, true, func(context.Context) (done bool, err error) {
-		snapshot, err = d.readKeySnapshot(newVersion)
-		return err == nil && condition(snapshot), err
-	})
-	if err != nil {
-		return fmt.Errorf("waiting until version %d is %s (state %q, %d observations): %w",
-			newVersion, description, snapshot.State, snapshot.Observations, err)
+	ticker := time.NewTicker(pollInterval)
+	defer ticker.Stop()
+	for {
+		snapshot, err := d.readKeySnapshot(newVersion)
+		if err != nil {
+			return err
+		}
+		if condition(snapshot) {
+			d.addDetail("Version %d (%s) is %s", newVersion, snapshot.KeyID, description)
+			return nil
+		}
+		select {
+		case <-ticker.C:
+		case <-ctx.Done():
+			return fmt.Errorf("waiting until version %d is %s (state %q, %d observations): %w",
+				newVersion, description, snapshot.State, snapshot.Observations, ctx.Err())
+		}
 	}
-	d.addDetail("Version %d (%s) is %s", newVersion, snapshot.KeyID, description)
-	return nil
 }
 
 // waitForPendingVersion waits until the provider can decrypt, but not yet encrypt, with the new version.

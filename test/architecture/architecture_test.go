@@ -88,6 +88,13 @@ func TestProviderLinksNoKubernetesClient(t *testing.T) {
 	}
 }
 
+// Everything that the demo links is compiled before a newcomer sees the first encrypted Secret.
+func TestDemoLinksNoKubernetesClient(t *testing.T) {
+	for _, p := range listPackages(t, false, "./hack/demo") {
+		assertNoDependency(t, p, "k8s.io/client-go", "k8s.io/api", "k8s.io/apimachinery", "sigs.k8s.io/controller-runtime")
+	}
+}
+
 func TestDaemonDoesNotImportCLIPackages(t *testing.T) {
 	const cli = module + "internal/provider/cli"
 	for path, p := range listPackages(t, false, "./internal/provider/...") {

@@ -4,12 +4,11 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha256"
+	"crypto/tls"
 	"fmt"
 	"net/http"
 	"os"
 	"path/filepath"
-
-	"k8s.io/client-go/rest"
 )
 
 // APIServerOptions configures StartAPIServer. Etcd and Dir are required. API servers that share an
@@ -65,11 +64,13 @@ func StartAPIServer(ctx context.Context, o APIServerOptions) (*APIServer, error)
 	if err := a.issueCertificates(); err != nil {
 		return nil, err
 	}
-	err = withPorts(1, func(ports []int) (err error) {
+	admin, err := tls.LoadX509KeyPair(a.adminCert.CertFile, a.adminCert.KeyFile)
+	if err != nil {
+		return nil, fmt.Errorf("loading the administrator's certificate: %w", err)
+	}
+	a.client = newHTTPClient(o.CA, "", admin)
+	err = withPorts(1, func(ports []int) error {
 		a.ports = ports
-		if a.client, err = rest.HTTPClientFor(a.RESTConfig()); err != nil {
-			return fmt.Errorf("creating the API server's client: %w", err)
-		}
 		return a.launch(ctx)
 	})
 	if err != nil {
@@ -177,15 +178,8 @@ func (a *APIServer) AddFlags(flags ...string) { a.options.Flags = append(a.optio
 // URL returns https://127.0.0.1:PORT. It is stable across restarts.
 func (a *APIServer) URL() string { return "https://" + loopbackAddress(a.ports[0]) }
 
-// RESTConfig returns a cluster administrator's client configuration with high rate limits. It
-// references credentials by path, so it is safe to print.
-func (a *APIServer) RESTConfig() *rest.Config {
-	return &rest.Config{
-		Host:  a.URL(),
-		QPS:   1000,
-		Burst: 2000,
-		TLSClientConfig: rest.TLSClientConfig{
-			CAFile: a.options.CA.CertFile(), CertFile: a.adminCert.CertFile, KeyFile: a.adminCert.KeyFile,
-		},
-	}
-}
+// CAFile returns the path of the CA certificate that verifies the server.
+func (a *APIServer) CAFile() string { return a.options.CA.CertFile() }
+
+// AdminCert returns a cluster administrator's client certificate.
+func (a *APIServer) AdminCert() CertFiles { return a.adminCert }

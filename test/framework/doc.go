@@ -2,6 +2,9 @@
 // demo and the benchmarks. It is never linked into a released binary. Tests should use package
 // testenv, which stops servers when the test ends.
 //
+// The package links no Kubernetes client, because the demo must compile it before it can start. See
+// testenv.RESTConfig.
+//
 // Each server is a separate process that listens on loopback, uses a temporary CA for TLS and
 // stores its files in a directory supplied by the caller. Keep directory paths short, because Unix
 // socket paths are limited to 107 bytes. The kernel kills all servers when the parent process

@@ -10,8 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"k8s.io/client-go/tools/clientcmd"
-	clientcmdapi "k8s.io/client-go/tools/clientcmd/api"
+	"sigs.k8s.io/yaml"
 )
 
 // User describes the credentials and namespace of a kubeconfig.
@@ -24,16 +23,19 @@ type User struct {
 
 // WriteKubeconfig writes a kubeconfig for u to file with mode 0600.
 func (a *APIServer) WriteKubeconfig(file string, u User) error {
-	authInfo := &clientcmdapi.AuthInfo{ClientCertificate: a.adminCert.CertFile, ClientKey: a.adminCert.KeyFile}
+	type object = map[string]any
+	user := object{"client-certificate": a.adminCert.CertFile, "client-key": a.adminCert.KeyFile}
 	if u.Token != "" {
-		authInfo = &clientcmdapi.AuthInfo{Token: u.Token}
+		user = object{"token": u.Token}
 	}
 	const name = "test"
-	raw, err := clientcmd.Write(clientcmdapi.Config{
-		Clusters:       map[string]*clientcmdapi.Cluster{name: {Server: a.URL(), CertificateAuthority: a.options.CA.CertFile()}},
-		AuthInfos:      map[string]*clientcmdapi.AuthInfo{name: authInfo},
-		Contexts:       map[string]*clientcmdapi.Context{name: {Cluster: name, AuthInfo: name, Namespace: cmp.Or(u.Namespace, "default")}},
-		CurrentContext: name,
+	raw, err := yaml.Marshal(object{
+		"apiVersion":      "v1",
+		"kind":            "Config",
+		"clusters":        []object{{"name": name, "cluster": object{"server": a.URL(), "certificate-authority": a.CAFile()}}},
+		"users":           []object{{"name": name, "user": user}},
+		"contexts":        []object{{"name": name, "context": object{"cluster": name, "user": name, "namespace": cmp.Or(u.Namespace, "default")}}},
+		"current-context": name,
 	})
 	if err != nil {
 		return fmt.Errorf("encoding a kubeconfig: %w", err)

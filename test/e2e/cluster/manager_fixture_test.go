@@ -95,7 +95,7 @@ func newManagerFixture(t *testing.T, o fixtureOptions) *managerFixture {
 		t.Fatal(err)
 	}
 	var err error
-	if f.client, err = client.NewWithWatch(f.apiNode.APIServer.RESTConfig(), client.Options{Scheme: scheme}); err != nil {
+	if f.client, err = client.NewWithWatch(testenv.RESTConfig(f.apiNode.APIServer), client.Options{Scheme: scheme}); err != nil {
 		t.Fatal(err)
 	}
 	f.load = f.startLoad()
@@ -139,7 +139,7 @@ func (f *managerFixture) installManifests() {
 	for i := range f.Nodes {
 		f.createNodeObject(i)
 	}
-	config := rest.AnonymousClientConfig(f.apiNode.APIServer.RESTConfig())
+	config := rest.AnonymousClientConfig(testenv.RESTConfig(f.apiNode.APIServer))
 	config.BearerToken = f.createToken(reporterAccount, nil)
 	unboundClient, err := client.New(config, client.Options{Scheme: f.client.Scheme()})
 	must.Succeed(f.t, err)

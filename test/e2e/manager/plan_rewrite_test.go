@@ -68,7 +68,7 @@ func TestRewriteWaitsForMigrationAPI(t *testing.T) {
 	p := f.CreatePlan("plan", 1, func(s *v1alpha1.KMSRotationPlanSpec) {
 		s.Rewrite = &v1alpha1.Rewrite{Resources: []string{"secrets"}}
 	})
-	f.StartManager(rec.WrapConfig(managertest.Env.API.RESTConfig()), nil)
+	f.StartManager(rec.WrapConfig(managertest.Env.RESTConfig()), nil)
 	f.WaitForPhase(p, v1alpha1.Rewriting)
 	f.WaitForStatus(p, func(g gomega.Gomega, s v1alpha1.KMSRotationPlanStatus) {
 		g.Expect(managertest.ConditionState(s, v1alpha1.ConditionRewritten)).To(gomega.Equal("False NoMigrationAPI"))
@@ -94,7 +94,7 @@ func TestRewriteWaitsForEtcdSpace(t *testing.T) {
 		s.Rewrite = &v1alpha1.Rewrite{Resources: []string{"secrets"}, EtcdQuotaBytes: 64 << 10}
 	})
 	rec := &managertest.RequestRecorder{}
-	f.StartManager(rec.WrapConfig(managertest.Env.API.RESTConfig()), nil)
+	f.StartManager(rec.WrapConfig(managertest.Env.RESTConfig()), nil)
 	f.WaitForStatus(p, func(g gomega.Gomega, s v1alpha1.KMSRotationPlanStatus) {
 		g.Expect(managertest.ConditionState(s, v1alpha1.ConditionRewritten)).To(gomega.Equal("False InsufficientSpace"))
 	})

@@ -129,7 +129,7 @@ func newEnvironment(etcd *framework.Etcd, api *framework.APIServer) (*environmen
 		return nil, err
 	}
 	// InstallCRDs waits until the API server serves the CRDs.
-	crds, err := envtest.InstallCRDs(api.RESTConfig(), envtest.CRDInstallOptions{
+	crds, err := envtest.InstallCRDs(testenv.RESTConfig(api), envtest.CRDInstallOptions{
 		Paths:              []string{filepath.Join(e.Root, "config", "crd", "bases"), filepath.Join(e.Root, "config", "crd", "openbao")},
 		ErrorIfPathMissing: true,
 	})
@@ -143,14 +143,17 @@ func newEnvironment(etcd *framework.Etcd, api *framework.APIServer) (*environmen
 	for _, crd := range crds {
 		e.Schemas[crd.Spec.Names.Kind] = crd.Spec.Versions[0].Schema.OpenAPIV3Schema
 	}
-	e.Client, err = client.NewWithWatch(api.RESTConfig(), client.Options{Scheme: e.Scheme})
+	e.Client, err = client.NewWithWatch(testenv.RESTConfig(api), client.Options{Scheme: e.Scheme})
 	return e, err
 }
+
+// RESTConfig returns a cluster administrator's client configuration.
+func (e *environment) RESTConfig() *rest.Config { return testenv.RESTConfig(e.API) }
 
 // ConfigFor returns a client configuration that impersonates user. The API server adds the group
 // system:authenticated.
 func (e *environment) ConfigFor(user rest.ImpersonationConfig) *rest.Config {
-	c := e.API.RESTConfig()
+	c := e.RESTConfig()
 	c.Impersonate = user
 	return c
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"k8s.io/client-go/kubernetes"
+	"k8s.io/client-go/rest"
 
 	"github.com/baokms/baokms/test/framework"
 )
@@ -127,10 +128,22 @@ func APIServer(t testing.TB, o framework.APIServerOptions) *framework.APIServer 
 	return server
 }
 
+// RESTConfig returns a cluster administrator's client configuration with high rate limits. It
+// references credentials by path, so it is safe to print.
+func RESTConfig(a *framework.APIServer) *rest.Config {
+	admin := a.AdminCert()
+	return &rest.Config{
+		Host:            a.URL(),
+		QPS:             1000,
+		Burst:           2000,
+		TLSClientConfig: rest.TLSClientConfig{CAFile: a.CAFile(), CertFile: admin.CertFile, KeyFile: admin.KeyFile},
+	}
+}
+
 // Client returns a clientset that authenticates as a cluster administrator.
 func Client(t testing.TB, a *framework.APIServer) kubernetes.Interface {
 	t.Helper()
-	client, err := kubernetes.NewForConfig(a.RESTConfig())
+	client, err := kubernetes.NewForConfig(RESTConfig(a))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -49,7 +49,7 @@ func TestOpenBaoCircularDependency(t *testing.T) {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() {
-		done <- openbaocluster.Run(ctx, rec.WrapConfig(managertest.Env.API.RESTConfig()),
+		done <- openbaocluster.Run(ctx, rec.WrapConfig(managertest.Env.RESTConfig()),
 			openbaocluster.Options{Namespaces: []string{namespace}, Options: process.Options{Logger: slog.New(slog.DiscardHandler)}})
 	}()
 	t.Cleanup(func() {

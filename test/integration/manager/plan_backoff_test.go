@@ -20,7 +20,7 @@ func TestCompetingWriterBackoff(t *testing.T) {
 	p := f.CreatePlan("plan", 1, nil)
 	f.WriteReport(f.NodeName(1), f.HealthyStatus(3, 7))
 	rec := &managertest.RequestRecorder{}
-	f.StartManager(rec.WrapConfig(managertest.Env.API.RESTConfig()), nil)
+	f.StartManager(rec.WrapConfig(managertest.Env.RESTConfig()), nil)
 	ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
 	defer cancel()
 	undo := client.RawPatch("application/merge-patch+json", []byte(`{"status":{"phase":"Observing","conditions":[]}}`))

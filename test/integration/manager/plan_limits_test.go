@@ -50,7 +50,7 @@ func TestStatusTooLarge(t *testing.T) {
 		f.WriteReport(n, status)
 	}
 	rec := &managertest.RequestRecorder{}
-	f.StartManager(rec.WrapConfig(managertest.Env.API.RESTConfig()), nil)
+	f.StartManager(rec.WrapConfig(managertest.Env.RESTConfig()), nil)
 	f.WaitForStatus(oversized, func(g gomega.Gomega, s v1alpha1.KMSRotationPlanStatus) {
 		expectNotEvaluated(g, s, assess.ReasonStatusTooLarge, "2 nodes")
 	})

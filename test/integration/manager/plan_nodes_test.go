@@ -23,7 +23,7 @@ func TestNodesBySelector(t *testing.T) {
 	t.Parallel()
 	f := managertest.NewFleet(t)
 	rec := &managertest.RequestRecorder{}
-	f.StartManager(rec.WrapConfig(managertest.Env.API.RESTConfig()), nil)
+	f.StartManager(rec.WrapConfig(managertest.Env.RESTConfig()), nil)
 	named := f.CreatePlan("named", 1, nil)
 	f.WaitForPhase(named, v1alpha1.Observing)
 	for _, e := range rec.RecordedRequests() {
@@ -104,7 +104,7 @@ func TestNodeSelectorErrors(t *testing.T) {
 		}
 		return &http.Response{StatusCode: http.StatusForbidden, Header: http.Header{}, Request: r, Body: io.NopCloser(bytes.NewReader(nil))}
 	}}
-	f.StartManager(rec.WrapConfig(managertest.Env.API.RESTConfig()), nil)
+	f.StartManager(rec.WrapConfig(managertest.Env.RESTConfig()), nil)
 	role := map[string]string{f.Provider: "yes"}
 	managertest.CreateObject(t, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: f.NodeName(1), Labels: role}})
 	selected := f.CreatePlan("selected", 0, func(s *v1alpha1.KMSRotationPlanSpec) {
@@ -134,7 +134,7 @@ func TestNodesDefaultToControlPlane(t *testing.T) {
 	for i, labels := range []map[string]string{{v1alpha1.ControlPlaneLabel: ""}, {v1alpha1.ControlPlaneLabel: "true"}, nil} {
 		managertest.CreateObject(t, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: f.NodeName(i + 1), Labels: labels}})
 	}
-	f.StartManager(managertest.Env.API.RESTConfig(), nil)
+	f.StartManager(managertest.Env.RESTConfig(), nil)
 	f.WaitForStatus(f.CreatePlan("plan", 0, nil), func(g gomega.Gomega, s v1alpha1.KMSRotationPlanStatus) {
 		g.Expect(s.Nodes).To(gomega.ContainElements(gomega.HaveField("Name", f.NodeName(1)), gomega.HaveField("Name", f.NodeName(2))))
 		g.Expect(s.Nodes).NotTo(gomega.ContainElement(gomega.HaveField("Name", f.NodeName(3))))

@@ -43,7 +43,7 @@ func TestConflictTriggersReevaluation(t *testing.T) {
 		}
 		return nil
 	}
-	f.StartManager(rec.WrapConfig(managertest.Env.API.RESTConfig()), nil)
+	f.StartManager(rec.WrapConfig(managertest.Env.RESTConfig()), nil)
 	s := f.WaitForStatus(p, func(g gomega.Gomega, s v1alpha1.KMSRotationPlanStatus) {
 		g.Expect(managertest.ConditionState(s, v1alpha1.ConditionConverged)).To(gomega.Equal("False NodesNotReporting"))
 	})
@@ -85,7 +85,7 @@ func TestManagerWaitsForCRDs(t *testing.T) {
 		return &http.Response{StatusCode: http.StatusNotFound, Header: http.Header{}, Request: r,
 			Body: io.NopCloser(strings.NewReader("404 page not found"))}
 	}}
-	f.StartManager(rec.WrapConfig(managertest.Env.API.RESTConfig()), nil)
+	f.StartManager(rec.WrapConfig(managertest.Env.RESTConfig()), nil)
 	managertest.Eventually(t, func(g gomega.Gomega) {
 		mu.Lock()
 		defer mu.Unlock()

@@ -59,7 +59,7 @@ func TestManagerRevertsExternalStatus(t *testing.T) {
 	f := managertest.NewFleet(t)
 	p := f.CreatePlan("plan", 1, nil)
 	f.WriteReport(f.NodeName(1), f.HealthyStatus(3, 7))
-	f.StartManager(managertest.Env.API.RESTConfig(), nil)
+	f.StartManager(managertest.Env.RESTConfig(), nil)
 	f.WaitForPhase(p, v1alpha1.Steady)
 	want := p.Status.DeepCopy()
 	writeStatus(f, p, func(s *v1alpha1.KMSRotationPlanStatus) {
@@ -102,7 +102,7 @@ func TestRestoredSettlePeriodIsReset(t *testing.T) {
 	f := managertest.NewFleet(t)
 	p := f.CreatePlan("plan", 1, nil)
 	f.WriteReport(f.NodeName(1), f.HealthyStatus(3, 7))
-	stop := f.StartManager(managertest.Env.API.RESTConfig(), nil)
+	stop := f.StartManager(managertest.Env.RESTConfig(), nil)
 	f.WaitForPhase(p, v1alpha1.Steady)
 	stop()
 	own := managertest.GetObject(t, p).Status.DeepCopy()
@@ -112,7 +112,7 @@ func TestRestoredSettlePeriodIsReset(t *testing.T) {
 	p.ObjectMeta = metav1.ObjectMeta{Name: p.Name}
 	managertest.CreateObject(t, p)
 	writeStatus(f, p, func(s *v1alpha1.KMSRotationPlanStatus) { *s = *own })
-	f.StartManager(managertest.Env.API.RESTConfig(), nil)
+	f.StartManager(managertest.Env.RESTConfig(), nil)
 	unhealthy := f.HealthyStatus(3, 8)
 	unhealthy.Report.Readiness.Ready, unhealthy.Report.Readiness.Reasons = false, []string{"status_stale"}
 	f.WriteReport(f.NodeName(1), unhealthy)

@@ -140,7 +140,7 @@ func newReporterConfig(t *testing.T, node string) *rest.Config {
 }
 
 func configWithToken(token string) *rest.Config {
-	c := rest.AnonymousClientConfig(managertest.Env.API.RESTConfig())
+	c := rest.AnonymousClientConfig(managertest.Env.RESTConfig())
 	c.BearerToken = token
 	c.QPS, c.Burst = 1000, 2000
 	return c

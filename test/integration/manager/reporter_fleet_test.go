@@ -43,7 +43,7 @@ func TestReportsFromMultipleClusters(t *testing.T) {
 	node := managertest.UniqueName(t, "cp-1")
 	a, b := managertest.UniqueName(t, "a"), managertest.UniqueName(t, "b")
 	for _, provider := range []string{a, b} {
-		runReporter(t, node, newReportSocket(t, provider), managertest.Env.API.RESTConfig())
+		runReporter(t, node, newReportSocket(t, provider), managertest.Env.RESTConfig())
 	}
 	for _, provider := range []string{a, b} {
 		if r := waitForProviderReports(t, provider, 1)[0]; len(r.OwnerReferences) != 0 {

@@ -61,7 +61,7 @@ func startWorkloadNode(f *managertest.Fleet, t *testing.T, c *kmstest.Cluster, e
 	n := c.StartNode(fields, "--etcd-compaction-interval=0")
 	name := f.NodeName(len(c.Nodes))
 	f.WriteReport(name, v1alpha1.KMSNodeReportStatus{}) // adds the fleet's labels
-	runReporter(t, name, &reportSocket{path: n.Provider.Files.ReportSocket}, managertest.Env.API.RESTConfig())
+	runReporter(t, name, &reportSocket{path: n.Provider.Files.ReportSocket}, managertest.Env.RESTConfig())
 	return n
 }
 
@@ -86,7 +86,7 @@ func TestRetireFromManagementCluster(t *testing.T) {
 	plan := f.CreatePlan("plan", 2, nil)
 	kmstest.Must(t, managertest.Env.Client.Patch(t.Context(), plan, client.RawPatch("application/merge-patch+json",
 		[]byte(`{"metadata":{"annotations":{"owner":"no","argocd.argoproj.io/tracking-id":"app"}}}`))))
-	f.StartManager(managertest.Env.API.RESTConfig(), nil)
+	f.StartManager(managertest.Env.RESTConfig(), nil)
 	kubectl := testenv.Kubectl(t, managertest.Env.API, framework.User{})
 	retire := func(flags ...string) *retireRun {
 		return startRetire(t, append([]string{plan.Name, "--kubeconfig", kubectl.Kubeconfig(), "--etcd", c.Etcd.Endpoint()}, flags...)...)

@@ -54,12 +54,12 @@ func TestOutdatedCRDs(t *testing.T) {
 	}
 	install := func(crds []*apiextensionsv1.CustomResourceDefinition) {
 		t.Helper()
-		if _, err := envtest.InstallCRDs(api.RESTConfig(), envtest.CRDInstallOptions{CRDs: crds}); err != nil {
+		if _, err := envtest.InstallCRDs(testenv.RESTConfig(api), envtest.CRDInstallOptions{CRDs: crds}); err != nil {
 			t.Fatal(err)
 		}
 	}
 	install(older)
-	c, err := client.NewWithWatch(api.RESTConfig(), client.Options{Scheme: managertest.Env.Scheme})
+	c, err := client.NewWithWatch(testenv.RESTConfig(api), client.Options{Scheme: managertest.Env.Scheme})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -83,7 +83,7 @@ func TestOutdatedCRDs(t *testing.T) {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 2)
 	go func() {
-		done <- kmsrotationplan.Run(ctx, api.RESTConfig(),
+		done <- kmsrotationplan.Run(ctx, testenv.RESTConfig(api),
 			kmsrotationplan.Options{Options: process.Options{HealthProbeBindAddress: address, Logger: logger}})
 	}()
 	r, err := reporter.New(reporter.Options{Node: "cp-1", Socket: newReportSocket(t, "p").path, Client: c,

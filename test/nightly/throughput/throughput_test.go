@@ -22,7 +22,7 @@ import (
 func TestRewriteThroughput(t *testing.T) {
 	c := kmstest.NewCluster(t)
 	n := c.StartNode(kmstest.FastRotationConfig("1s"))
-	config := n.APIServer.RESTConfig()
+	config := testenv.RESTConfig(n.APIServer)
 	config.QPS, config.ContentType = -1, runtime.ContentTypeProtobuf
 	client, err := kubernetes.NewForConfig(config)
 	must.Succeed(t, err)

@@ -76,7 +76,7 @@ func (w *warningRecorder) HandleWarningHeader(_ int, _, text string) { *w = appe
 // checkPodAdmission creates a manager pod and a reporter pod in dry-run mode.
 func checkPodAdmission(t *testing.T, c *clustertest.Cluster, allowReporters bool) {
 	var recorder warningRecorder
-	restConfig := c.APIServer.RESTConfig()
+	restConfig := testenv.RESTConfig(c.APIServer)
 	restConfig.WarningHandler = rest.WarningHandler(&recorder)
 	client, err := kubernetes.NewForConfig(restConfig)
 	if err != nil {

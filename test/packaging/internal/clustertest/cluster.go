@@ -38,7 +38,7 @@ func Start(t testing.TB) *Cluster {
 		t.Fatal(err)
 	}
 	server := testenv.APIServer(t, framework.APIServerOptions{})
-	admin, err := client.New(server.RESTConfig(), client.Options{Scheme: scheme})
+	admin, err := client.New(testenv.RESTConfig(server), client.Options{Scheme: scheme})
 	if err != nil {
 		t.Fatal(err)
 	}
