@@ -43,14 +43,20 @@ help: ## List the targets
 # Hides the line that a first build prints for each downloaded module.
 DEMO_BUILD_FILTER = $(if $(filter 1,$(VERBOSE)),,2>&1 | sed -u '/^go: downloading /d')
 
-# The demo itself runs the manager and envtest targets in the background.
+# The demo builds the manager in the background. Before it starts, the servers are downloaded while
+# the provider compiles. The first command compiles the standard packages that both jobs need.
 .PHONY: demo
 demo: ## Encrypt a Secret, then rotate and retire a key version (VERBOSE=1, DEMO_KEEP=1)
+	@echo "Installing the servers and building the provider; the first run takes a few minutes"
+	@go build -o /dev/null ./hack/servers/build
+	@$(MAKE) --jobs=2 envtest demo-binaries
+	@$(BIN)/demo
+
+.PHONY: demo-binaries
+demo-binaries:
 	@$(MAKE) provider $(DEMO_BUILD_FILTER)
 	@echo "Building $(BIN)/demo"
 	@go build -ldflags '-s -w' -o $(BIN)/demo ./hack/demo $(DEMO_BUILD_FILTER)
-	@go run ./hack/servers/build openbao
-	@$(BIN)/demo
 
 .PHONY: demo-openbao
 demo-openbao: require-root build servers tools ## Operate an OpenBaoCluster on a local node (requires root)

@@ -85,9 +85,10 @@ func (d *demo) followAdvice(nextAction string) action {
 	}
 }
 
-// printStatus prints the plan's status once no step remains.
+// printStatus prints the plan's status once no step remains and the API server, which has just
+// restarted, is known to use the new key version.
 func (d *demo) printStatus(ctx context.Context) error {
-	const command = "kubectl baokms status"
+	const command = "kubectl baokms status --require APIServersAgree --timeout 1m"
 	if err := d.waitForPlan(ctx, "{.status.next.action}=None"); err != nil {
 		return err
 	}

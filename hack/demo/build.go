@@ -14,8 +14,10 @@ import (
 	"github.com/baokms/baokms/test/framework"
 )
 
-// backgroundBuild builds the manager and installs the Kubernetes servers while the demo runs the
-// steps that need only OpenBao and the provider.
+// errManagerBuild means that the background build failed. The servers are not involved.
+var errManagerBuild = errors.New("building the manager")
+
+// backgroundBuild builds the manager while the demo runs the steps that do not need it.
 type backgroundBuild struct {
 	cmd *exec.Cmd
 	// done is closed after make has exited and err is set.
@@ -29,15 +31,16 @@ type backgroundBuild struct {
 
 // startBackgroundBuild runs make in its own process group, so that Ctrl-C reaches only the demo,
 // which then stops the build. tempDir receives the files that an interrupted go command leaves.
+// The build has a low priority, so that it does not delay the servers on a small machine.
 func startBackgroundBuild(root, tempDir string) (*backgroundBuild, error) {
-	b := &backgroundBuild{cmd: exec.Command("make", "--no-print-directory", "manager", "envtest"), done: make(chan struct{})}
+	b := &backgroundBuild{cmd: exec.Command("nice", "make", "--no-print-directory", "manager"), done: make(chan struct{})}
 	b.cmd.Dir = root
 	b.cmd.Env = append(os.Environ(), "GOTMPDIR="+tempDir)
 	b.cmd.Stdout, b.cmd.Stderr = b, b
 	b.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	b.cmd.WaitDelay = 10 * time.Second
 	if err := b.cmd.Start(); err != nil {
-		return nil, fmt.Errorf("starting the build: %w", err)
+		return nil, fmt.Errorf("%w: %w", errManagerBuild, err)
 	}
 	go func() {
 		defer close(b.done)
@@ -74,9 +77,10 @@ func (b *backgroundBuild) wait(ctx context.Context, out *console) error {
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-b.done:
-			out.addDetail("%s", b.logs())
+			// A first build prints a line for each downloaded module before any error.
+			out.addDetail("%s", framework.LastLines(b.logs(), 20))
 			if b.err != nil {
-				return fmt.Errorf("%s: %w", b.cmd, b.err)
+				return fmt.Errorf("%w: %w; fix the error above until `make manager` succeeds, then run the demo again", errManagerBuild, b.err)
 			}
 			return nil
 		case <-ticker.C:

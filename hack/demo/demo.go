@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -107,6 +108,18 @@ func (d *demo) startAPIServer(ctx context.Context) (err error) {
 		return err
 	}
 	d.kubectl, err = framework.NewKubectl(d.apiServer, d.path("kubectl"), framework.User{})
+	return err
+}
+
+// disableMigrationAPI turns off StorageVersionMigrations from the next restart, so that the plan
+// advises the rewrite command on every Kubernetes version. An automatic rewrite would require
+// kube-controller-manager. Versions before 1.37 do not have the API, and reject the flag.
+func (d *demo) disableMigrationAPI(ctx context.Context) error {
+	const groupVersion = "storagemigration.k8s.io/v1"
+	status, _, err := d.apiServer.Check(ctx, "/apis/"+groupVersion)
+	if status == http.StatusOK {
+		d.apiServer.AddFlags("--runtime-config=" + groupVersion + "=false")
+	}
 	return err
 }
 

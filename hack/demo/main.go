@@ -1,6 +1,7 @@
 // Command demo implements `make demo`. It encrypts a Secret, rotates the Transit key and retires the
 // old key version, using real servers that listen on loopback and store their files in a temporary
-// directory. It requires neither root nor a container runtime.
+// directory. It requires neither root nor a container runtime. The manager is built in the
+// background, and is not needed before the rotation.
 //
 // The demo stops its servers when it finishes, fails or is interrupted. DEMO_KEEP=1 keeps them
 // running until Ctrl-C. VERBOSE=1 prints the commands of each step and their output.
@@ -26,7 +27,6 @@ const (
 	// stepTimeout detects a hung step. It is long enough for a busy machine with a cold disk cache.
 	stepTimeout = 3 * time.Minute
 
-	startProviderTitle = "Start the provider, then encrypt and decrypt a seed over KMS v2"
 	interruptedMessage = "Interrupted. All demo processes have been stopped."
 )
 
@@ -64,7 +64,7 @@ func runDemo(ctx context.Context, out *console, keepRunning bool) (runErr, clean
 		return err, nil
 	}
 	defer func() {
-		if runErr != nil && ctx.Err() == nil {
+		if runErr != nil && ctx.Err() == nil && !errors.Is(runErr, errManagerBuild) {
 			d.printServerLogs()
 		}
 		cleanupErr = errors.Join(d.close(), framework.ReleasePorts())
@@ -99,17 +99,17 @@ func (d *demo) run(ctx context.Context) error {
 		{"Encrypt a Secret", []step{
 			newStep("Start OpenBao with a Transit key and check the configuration with doctor",
 				d.startOpenBao, d.writeConfigs, d.checkProviderConfig),
-			newStep(startProviderTitle, d.startProvider, d.verifyRoundTrip),
-			// The build has no timeout because it may have to compile Kubernetes.
-			{"Build the manager and install the Kubernetes binaries", func() error { return d.build.wait(ctx, d.console) }},
+			newStep("Start the provider, then encrypt and decrypt a seed over KMS v2", d.startProvider, d.verifyRoundTrip),
 			newStep("Start etcd and kube-apiserver with KMS encryption",
 				d.startEtcd, d.startAPIServer, d.checkEncryptionConfig),
 			newStep("Create a Secret and a ConfigMap, and read the raw Secret from etcd",
 				d.createObjects, d.showStoredSecret),
-			newStep("Restart kube-apiserver and read both objects", d.restartAPIServer, d.verifyObjects),
+			newStep("Restart kube-apiserver and read both objects", d.disableMigrationAPI, d.restartAPIServer, d.verifyObjects),
 		}},
 		{"Rotate the key", []step{
-			newStep("Start the optional manager and create a KMSRotationPlan",
+			// The build has no timeout, because a first build downloads and compiles many modules.
+			{"Finish building the optional manager", func() error { return d.build.wait(ctx, d.console) }},
+			newStep("Start the manager and create a KMSRotationPlan",
 				d.installCommands, d.installManifests, d.startReporter, d.startManager, d.createPlan),
 			// The restart saves time. A running API server detects the new key_id within a minute.
 			newStep("Rotate the Transit key and wait until the provider promotes version 2",

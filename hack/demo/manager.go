@@ -61,9 +61,8 @@ func (d *demo) writeKubeconfig(ctx context.Context, account string, tokenFlags .
 	return file, d.apiServer.WriteKubeconfig(file, framework.User{Token: strings.TrimSpace(token), Namespace: managerNamespace})
 }
 
-// startReporter starts the node reporter with a token that is bound to the Node. It reads no API
-// server metrics, so the plan advises the rewrite command on every Kubernetes version. An automatic
-// rewrite would require kube-controller-manager.
+// startReporter starts the node reporter with a token that is bound to the Node. As in the
+// DaemonSet, the same token gives it access to the API server's metrics.
 func (d *demo) startReporter(ctx context.Context) error {
 	uid, err := d.kubectl.Run(ctx, "get", "node", nodeName, "-o", "jsonpath={.metadata.uid}")
 	if err != nil {
@@ -76,6 +75,7 @@ func (d *demo) startReporter(ctx context.Context) error {
 	}
 	reporter, err := framework.StartReporter(ctx, framework.ReporterOptions{
 		Kubeconfig: kubeconfig, Dir: d.path("manager"), Node: nodeName, Socket: d.providerFiles.ReportSocket,
+		APIServer: strings.TrimPrefix(d.apiServer.URL(), "https://"),
 	})
 	return d.trackServer("bao-kms-manager node-reporter", reporter, err)
 }
