@@ -57,13 +57,16 @@ func benchmarkAPIServers(ctx context.Context, out io.Writer) (err error) {
 	}
 	cleanups = append(cleanups, provider.Stop)
 
-	const key = "{keys: [{name: key, secret: c2l4dGVlbiBieXRlcywgYW5kIHNpeHRlZW4gbW9yZSE=}]}"
+	key := map[string]any{"keys": []map[string]string{{"name": "key", "secret": "c2l4dGVlbiBieXRlcywgYW5kIHNpeHRlZW4gbW9yZSE="}}}
 	var targets []*apiServerTarget
-	for i, variant := range []struct{ name, providerYAML string }{
-		{"no encryption", "identity: {}"},
-		{"aescbc (local key)", "aescbc: " + key},
-		{"secretbox (local key)", "secretbox: " + key},
-		{"bao-kms-provider", "kms: {apiVersion: v2, name: openbao, endpoint: 'unix://" + files.Socket + "'}"},
+	for i, variant := range []struct {
+		name     string
+		provider framework.EncryptionProvider
+	}{
+		{"no encryption", framework.Identity()},
+		{"aescbc (local key)", framework.EncryptionProvider{"aescbc": key}},
+		{"secretbox (local key)", framework.EncryptionProvider{"secretbox": key}},
+		{"bao-kms-provider", framework.KMS("openbao", files.Socket)},
 	} {
 		serverDir := filepath.Join(dir, fmt.Sprint(i))
 		etcd, err := framework.StartEtcd(ctx, framework.EtcdOptions{Dir: filepath.Join(serverDir, "etcd")})
@@ -72,9 +75,7 @@ func benchmarkAPIServers(ctx context.Context, out io.Writer) (err error) {
 		}
 		cleanups = append(cleanups, etcd.Stop)
 		config := filepath.Join(serverDir, "encryption.yaml")
-		text := "apiVersion: apiserver.config.k8s.io/v1\nkind: EncryptionConfiguration\n" +
-			"resources: [{resources: [secrets], providers: [{" + variant.providerYAML + "}]}]\n"
-		if err := os.WriteFile(config, []byte(text), 0o600); err != nil {
+		if err := framework.EncryptSecrets(variant.provider).Write(config); err != nil {
 			return err
 		}
 		api, err := framework.StartAPIServer(ctx, framework.APIServerOptions{

@@ -84,9 +84,10 @@ func (d *demo) writeConfigs(context.Context) (err error) {
 		return err
 	}
 	d.encryptionConfig = d.path("encryption.yaml")
-	return framework.EncryptionConfig{
-		Provider: framework.ProviderName, Socket: d.providerFiles.Socket, Resources: []string{"secrets", "configmaps"},
-	}.Write(d.encryptionConfig)
+	return framework.EncryptionConfig{{
+		Resources: []string{"secrets", "configmaps"},
+		Providers: []framework.EncryptionProvider{framework.KMS(framework.ProviderName, d.providerFiles.Socket)},
+	}}.Write(d.encryptionConfig)
 }
 
 func (d *demo) startProvider(ctx context.Context) (err error) {

@@ -10,29 +10,38 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// EncryptionConfig describes an EncryptionConfiguration with one KMS v2 provider.
-type EncryptionConfig struct {
-	// Provider is the provider name.
-	Provider string
-	// Socket is the path of the provider's Unix socket.
-	Socket string
-	// Resources lists the resources to encrypt and defaults to secrets.
-	Resources []string
+// EncryptionConfig is an EncryptionConfiguration. The API server applies the first rule that matches
+// a resource. The type is independent of the product's parser, which the tests verify.
+type EncryptionConfig []EncryptionRule
+
+// EncryptionRule assigns providers to resources. The first provider encrypts writes.
+type EncryptionRule struct {
+	Resources []string             `json:"resources"`
+	Providers []EncryptionProvider `json:"providers"`
 }
 
-// Write writes the EncryptionConfiguration to file with mode 0600.
+// EncryptionProvider maps a provider type, such as kms, to its settings.
+type EncryptionProvider map[string]map[string]any
+
+// KMS returns a KMS v2 provider that listens on the Unix socket at the given path.
+func KMS(name, socket string) EncryptionProvider {
+	return EncryptionProvider{"kms": {"apiVersion": "v2", "name": name, "endpoint": "unix://" + socket, "timeout": "30s"}}
+}
+
+// Identity returns the provider that stores plaintext.
+func Identity() EncryptionProvider { return EncryptionProvider{"identity": {}} }
+
+// EncryptSecrets returns a configuration whose only rule covers Secrets.
+func EncryptSecrets(providers ...EncryptionProvider) EncryptionConfig {
+	return EncryptionConfig{{Resources: []string{"secrets"}, Providers: providers}}
+}
+
+// Write replaces file atomically, with mode 0600.
 func (c EncryptionConfig) Write(file string) error {
-	resources := c.Resources
-	if len(resources) == 0 {
-		resources = []string{"secrets"}
-	}
-	providers := []any{map[string]any{"kms": map[string]any{
-		"apiVersion": "v2", "name": c.Provider, "endpoint": "unix://" + c.Socket, "timeout": "30s",
-	}}}
 	raw, err := yaml.Marshal(map[string]any{
 		"apiVersion": "apiserver.config.k8s.io/v1",
 		"kind":       "EncryptionConfiguration",
-		"resources":  []any{map[string]any{"resources": resources, "providers": providers}},
+		"resources":  c,
 	})
 	if err != nil {
 		return fmt.Errorf("encoding the encryption configuration: %w", err)

@@ -32,7 +32,7 @@ type detectionFixture struct {
 func TestUnencryptedWritesAreDetected(t *testing.T) {
 	t.Parallel()
 	f := newDetectionFixture(t)
-	kms := fmt.Sprintf("kms: {apiVersion: v2, name: %s, endpoint: 'unix://%s', timeout: 30s}", framework.ProviderName, f.Provider.Files.Socket)
+	kms := framework.KMS(framework.ProviderName, f.Provider.Files.Socket)
 
 	f.writeConfig(kms)
 	f.createSecret("without-flag", true)
@@ -41,7 +41,7 @@ func TestUnencryptedWritesAreDetected(t *testing.T) {
 	f.waitForReasons("ProviderUnused", "ProviderUnused", "ProviderUnused")
 	must.Succeed(t, manager.Stop()) // it could lose its lease during the restart
 
-	f.writeConfig("identity: {}, " + kms)
+	f.writeConfig(framework.Identity(), kms)
 	f.APIServer.AddFlags("--encryption-provider-config="+f.configFile, "--encryption-provider-config-automatic-reload")
 	must.Succeed(t, f.APIServer.Restart(t.Context()))
 	must.Succeed(t, manager.Start(t.Context()))
@@ -50,7 +50,7 @@ func TestUnencryptedWritesAreDetected(t *testing.T) {
 	f.waitForReasons("PlaintextWrites", "PlaintextWrites", "PlaintextWrites")
 	must.Succeed(t, f.Provider.Ready(t.Context()))
 
-	f.writeConfig(kms + ", identity: {}")
+	f.writeConfig(kms, framework.Identity())
 	f.waitForReasons("NoEncryptedWrites", "NoEncryptedWrites", "Settled")
 	f.assertDoctor(0, report.Warn, "no_encrypted_writes")
 
@@ -102,14 +102,12 @@ func (f *detectionFixture) runKubectl(input string, args ...string) string {
 
 // writeConfig sets the providers for Secrets. Leases, which are written constantly, are excluded
 // from encryption and must not be reported.
-func (f *detectionFixture) writeConfig(providers string) {
+func (f *detectionFixture) writeConfig(providers ...framework.EncryptionProvider) {
 	f.t.Helper()
-	must.Succeed(f.t, os.WriteFile(f.configFile+".new", []byte(`apiVersion: apiserver.config.k8s.io/v1
-kind: EncryptionConfiguration
-resources:
-  - {resources: [leases.coordination.k8s.io], providers: [identity: {}]}
-  - {resources: [secrets], providers: [`+providers+"]}\n"), 0o600))
-	must.Succeed(f.t, os.Rename(f.configFile+".new", f.configFile))
+	must.Succeed(f.t, framework.EncryptionConfig{
+		{Resources: []string{"leases.coordination.k8s.io"}, Providers: []framework.EncryptionProvider{framework.Identity()}},
+		{Resources: []string{"secrets"}, Providers: providers},
+	}.Write(f.configFile))
 }
 
 // createSecret creates a Secret and verifies whether its value is readable in etcd.

@@ -45,7 +45,7 @@ func startIsolatedAPIServer(f *managerFixture, i int) {
 	files := f.Nodes[i].Provider.Files
 	config := filepath.Join(files.Dir, "encryption.yaml")
 	socket := filepath.Join("/proc/self/cwd", filepath.Base(files.Socket))
-	must.Succeed(f.t, framework.EncryptionConfig{Provider: framework.ProviderName, Socket: socket}.Write(config))
+	must.Succeed(f.t, framework.EncryptSecrets(framework.KMS(framework.ProviderName, socket)).Write(config))
 	server := testenv.APIServer(f.t, framework.APIServerOptions{
 		Etcd: f.Etcd, CA: f.CA, EncryptionConfig: config, Hostname: nodeName(i), WorkingDir: filepath.Dir(files.Socket),
 		Flags: []string{"--etcd-compaction-interval=5s", "--shutdown-watch-termination-grace-period=1s"},

@@ -43,34 +43,30 @@ type evidenceCluster struct {
 	kubectl *framework.Kubectl
 }
 
-// startEvidenceCluster starts a control plane that encrypts a comma-separated list of resources.
-func startEvidenceCluster(t *testing.T, resources string) *evidenceCluster {
+// startEvidenceCluster starts a control plane that encrypts the given resources.
+func startEvidenceCluster(t *testing.T, resources ...string) *evidenceCluster {
 	c := &evidenceCluster{t: t, dir: testenv.Dir(t)}
 	c.socket = testenv.Provider(t, kmstest.StartOpenBao(t), framework.ProviderConfig{}).Files.Socket
 	c.etcd = testenv.Etcd(t, framework.EtcdOptions{Dir: c.dir})
 	c.server = testenv.APIServer(t, framework.APIServerOptions{
-		Etcd: c.etcd, EncryptionConfig: c.writeConfig(resources), Flags: []string{"--etcd-compaction-interval=0"},
+		Etcd: c.etcd, EncryptionConfig: c.writeConfig(resources...), Flags: []string{"--etcd-compaction-interval=0"},
 	})
 	c.kubectl = testenv.Kubectl(t, c.server, framework.User{})
 	return c
 }
 
-func (c *evidenceCluster) writeConfig(resources string) (path string) {
+func (c *evidenceCluster) writeConfig(resources ...string) (path string) {
 	path = filepath.Join(c.dir, "encryption.yaml")
-	must.Succeed(c.t, os.WriteFile(path, fmt.Appendf(nil, `
-apiVersion: apiserver.config.k8s.io/v1
-kind: EncryptionConfiguration
-resources:
-- resources: [events]
-  providers: [{identity: {}}]
-- resources: [%s]
-  providers: [{kms: {apiVersion: v2, name: %s, endpoint: "unix://%s", timeout: 30s}}, {identity: {}}]
-`, resources, framework.ProviderName, c.socket), 0o600))
+	kms, identity := framework.KMS(framework.ProviderName, c.socket), framework.Identity()
+	must.Succeed(c.t, framework.EncryptionConfig{
+		{Resources: []string{"events"}, Providers: []framework.EncryptionProvider{identity}},
+		{Resources: resources, Providers: []framework.EncryptionProvider{kms, identity}},
+	}.Write(path))
 	return path
 }
 
-func (c *evidenceCluster) encrypt(resources string) {
-	c.writeConfig(resources)
+func (c *evidenceCluster) encrypt(resources ...string) {
+	c.writeConfig(resources...)
 	must.Succeed(c.t, c.server.Restart(c.t.Context()))
 }
 
@@ -250,7 +246,7 @@ items:
 func TestVerdictMatchesAPIServerCoverage(t *testing.T) {
 	t.Parallel()
 	c := startEvidenceCluster(t,
-		"nodes, services, endpoints, replicationcontrollers, ingresses.networking.k8s.io, '*.rbac.authorization.k8s.io'")
+		"nodes", "services", "endpoints", "replicationcontrollers", "ingresses.networking.k8s.io", "*.rbac.authorization.k8s.io")
 	_, err := c.kubectl.RunWithInput(t.Context(), coverageObjects, "create", "-f", "-")
 	must.Succeed(t, err)
 	c.runUntilSuccess(`echo '{"apiVersion": "example.org/v1", "kind": "Thing", "metadata": {"name": "a"}}' | kubectl apply -f -`)
@@ -259,7 +255,7 @@ func TestVerdictMatchesAPIServerCoverage(t *testing.T) {
 
 	const setServed = `kubectl patch crd things.example.org --type json -p '[{"op": "add", "path": "/spec/versions/0/served", "value": %t}]'`
 	c.mustRun(0, fmt.Sprintf(setServed, false))
-	c.encrypt("'*.*'")
+	c.encrypt("*.*")
 	c.mustRun(0, "bao-kms-manager rewrite $(kubectl api-resources --verbs=list,patch -o name)")
 	if check := c.assertFirstFailure(verify, evidence.CheckLive).Verdict.Checks[0]; !strings.Contains(check.Message, "example.org/things") {
 		t.Errorf("the check does not name the unserved resource: %s", check.Message)

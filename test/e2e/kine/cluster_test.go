@@ -32,15 +32,6 @@ const (
 	exitInconclusive = 6
 )
 
-const encryptionConfigFormat = `apiVersion: apiserver.config.k8s.io/v1
-kind: EncryptionConfiguration
-resources:
-- resources: [secrets]
-  providers:
-  - kms: {apiVersion: v2, name: %s, endpoint: "unix://%s", timeout: 30s}
-  - identity: {}
-`
-
 // cluster is a control plane that stores its objects through kine.
 type cluster struct {
 	t                *testing.T
@@ -53,7 +44,7 @@ type cluster struct {
 func newCluster(t *testing.T, db *database) *cluster {
 	provider := testenv.Provider(t, kmstest.StartOpenBao(t), framework.ProviderConfig{})
 	path := filepath.Join(t.TempDir(), "encryption.yaml")
-	must(t, os.WriteFile(path, fmt.Appendf(nil, encryptionConfigFormat, framework.ProviderName, provider.Files.Socket), 0o600))
+	must(t, framework.EncryptSecrets(framework.KMS(framework.ProviderName, provider.Files.Socket), framework.Identity()).Write(path))
 	return &cluster{t: t, db: db, encryptionConfig: path}
 }
 

@@ -92,7 +92,7 @@ type workloadCluster struct {
 func startWorkloadCluster(t *testing.T, socket string) workloadCluster {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "encryption.yaml")
-	if err := (framework.EncryptionConfig{Provider: "workload-a", Socket: socket}).Write(file); err != nil {
+	if err := framework.EncryptSecrets(framework.KMS("workload-a", socket)).Write(file); err != nil {
 		t.Fatal(err)
 	}
 	return workloadCluster{api: testenv.APIServer(t, framework.APIServerOptions{EncryptionConfig: file}), socket: socket}

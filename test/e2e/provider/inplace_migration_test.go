@@ -54,7 +54,7 @@ func TestInPlaceMigration(t *testing.T) {
 
 	foreign.start(t, f.Socket)
 	encryption := filepath.Join(f.Dir, "encryption.yaml")
-	if err := (framework.EncryptionConfig{Provider: "openbao-kms-workload-a", Socket: f.Socket}).Write(encryption); err != nil {
+	if err := framework.EncryptSecrets(framework.KMS("openbao-kms-workload-a", f.Socket)).Write(encryption); err != nil {
 		t.Fatal(err)
 	}
 	n := c.AddNode(&framework.Provider{Files: f})

@@ -4,7 +4,6 @@ package rewrite
 
 import (
 	"bytes"
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -62,14 +61,6 @@ func runScenario(t *testing.T) {
 	}
 }
 
-const encryptionConfig = `
-apiVersion: apiserver.config.k8s.io/v1
-kind: EncryptionConfiguration
-resources:
-  - resources: ["*.*"]
-    providers: [%s]
-`
-
 type cluster struct {
 	bao      *framework.OpenBao
 	etcd     *framework.Etcd
@@ -84,11 +75,9 @@ type cluster struct {
 // startCluster creates plaintext objects and then enables encryption for all resources.
 func startCluster(t *testing.T) *cluster {
 	c := &cluster{bao: kmstest.StartOpenBao(t), etcd: testenv.Etcd(t, framework.EtcdOptions{QuotaBytes: quota})}
-	c.provider = testenv.Provider(t, c.bao, framework.ProviderConfig{Fields: map[string]any{
-		"status.probeInterval": "500ms", "rotation.requireStableObservationCount": 2, "rotation.activationDelay": "1s",
-	}})
+	c.provider = testenv.Provider(t, c.bao, framework.ProviderConfig{Fields: kmstest.FastRotationConfig("1s")})
 	c.configFile = filepath.Join(t.TempDir(), "encryption.yaml")
-	must(t, os.WriteFile(c.configFile, fmt.Appendf(nil, encryptionConfig, "identity: {}"), 0o600))
+	c.writeProviders(t, framework.Identity())
 	// Only the test compacts etcd, so that the result does not depend on the speed of the rewrite.
 	c.api = testenv.APIServer(t, framework.APIServerOptions{Etcd: c.etcd, EncryptionConfig: c.configFile,
 		Flags: []string{"--etcd-compaction-interval=0"}})
@@ -98,18 +87,24 @@ func startCluster(t *testing.T) *cluster {
 	c.forceDeleteNamespace(t, "grafana")
 	c.webhook = startWebhook(t, c)
 
-	c.loadProviders(t, c.kmsProvider()+", identity: {}")
+	c.loadProviders(t, c.kmsProvider(), framework.Identity())
 	return c
 }
 
-func (c *cluster) kmsProvider() string {
-	return fmt.Sprintf(`kms: {apiVersion: v2, name: %s, endpoint: "unix://%s", timeout: 30s}`, framework.ProviderName, c.provider.Files.Socket)
+func (c *cluster) kmsProvider() framework.EncryptionProvider {
+	return framework.KMS(framework.ProviderName, c.provider.Files.Socket)
+}
+
+// writeProviders writes an EncryptionConfiguration whose only rule covers all resources.
+func (c *cluster) writeProviders(t *testing.T, providers ...framework.EncryptionProvider) {
+	t.Helper()
+	must(t, framework.EncryptionConfig{{Resources: []string{"*.*"}, Providers: providers}}.Write(c.configFile))
 }
 
 // loadProviders restarts the API server with a new list of encryption providers.
-func (c *cluster) loadProviders(t *testing.T, providers string) {
+func (c *cluster) loadProviders(t *testing.T, providers ...framework.EncryptionProvider) {
 	t.Helper()
-	must(t, os.WriteFile(c.configFile, fmt.Appendf(nil, encryptionConfig, providers), 0o600))
+	c.writeProviders(t, providers...)
 	c.restartAPIServer(t)
 }
 
@@ -207,7 +202,7 @@ func (c *cluster) testAllResources(t *testing.T) {
 // With identity first, every patch decrypts an object. The newest Secret is the last to be patched.
 func (c *cluster) testIdentityFirst(t *testing.T) {
 	c.runKubectl(t, "create", "secret", "generic", "newest")
-	c.loadProviders(t, "identity: {}, "+c.kmsProvider())
+	c.loadProviders(t, framework.Identity(), c.kmsProvider())
 	for _, resource := range []string{"secrets", "jobs"} {
 		c.rewrite(t, "--skip-space-check", resource).AssertExit(t, 4, "writes plaintext", "--allow-plaintext")
 	}

@@ -60,9 +60,10 @@ func (n *Node) StartAPIServer(flags ...string) {
 	c := n.c
 	c.t.Helper()
 	file := filepath.Join(n.Provider.Files.Dir, "encryption.yaml")
-	config := framework.EncryptionConfig{
-		Provider: framework.ProviderName, Socket: n.Provider.Files.Socket, Resources: []string{"secrets", "configmaps"},
-	}
+	config := framework.EncryptionConfig{{
+		Resources: []string{"secrets", "configmaps"},
+		Providers: []framework.EncryptionProvider{framework.KMS(framework.ProviderName, n.Provider.Files.Socket)},
+	}}
 	Must(c.t, config.Write(file))
 	n.APIServer = testenv.APIServer(c.t, framework.APIServerOptions{Etcd: c.Etcd, CA: c.CA, EncryptionConfig: file, Flags: flags})
 }
