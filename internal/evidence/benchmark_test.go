@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"go.etcd.io/bbolt"
+
+	"github.com/baokms/baokms/internal/testutil/must"
 )
 
 var snapshotMiB = flag.Int("snapshot-mib", 64, "approximate size of the snapshot in BenchmarkScan")
@@ -32,10 +34,10 @@ func writeLargeSnapshot(b *testing.B) *os.File {
 	}
 	store.discard(store.revision / 2)
 	file, hash := tempFile(b, nil), sha256.New()
-	must(0, store.db.View(func(tx *bbolt.Tx) error { _, err := tx.WriteTo(io.MultiWriter(file, hash)); return err }))
-	must(file.Write(hash.Sum(nil)))
-	must(0, os.Remove(store.db.Path()))
-	must(0, store.db.Close())
+	must.Value(0, store.db.View(func(tx *bbolt.Tx) error { _, err := tx.WriteTo(io.MultiWriter(file, hash)); return err }))
+	must.Value(file.Write(hash.Sum(nil)))
+	must.Value(0, os.Remove(store.db.Path()))
+	must.Value(0, store.db.Close())
 	return file
 }
 
@@ -44,7 +46,7 @@ func writeLargeSnapshot(b *testing.B) *os.File {
 func BenchmarkScan(b *testing.B) {
 	file := writeLargeSnapshot(b)
 	start := time.Now()
-	b.SetBytes(must(io.CopyBuffer(sha256.New(), io.NewSectionReader(file, 0, math.MaxInt64), make([]byte, 1<<20))))
+	b.SetBytes(must.Value(io.CopyBuffer(sha256.New(), io.NewSectionReader(file, 0, math.MaxInt64), make([]byte, 1<<20))))
 	baseline := time.Since(start)
 	var peak uint64
 	samples := []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}}
@@ -55,7 +57,7 @@ func BenchmarkScan(b *testing.B) {
 	runtime.GC()
 	runtime.GC() // the second cycle empties bbolt's page pool
 	for b.Loop() {
-		if e := must(Scan(b.Context(), file, Options{Progress: sampleHeap})); len(e.exposedResidue()) == 0 {
+		if e := must.Value(Scan(b.Context(), file, Options{Progress: sampleHeap})); len(e.exposedResidue()) == 0 {
 			b.Fatal("the scan found no residual plaintext")
 		}
 		sampleHeap(0, 0)

@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+
+	"github.com/baokms/baokms/internal/testutil/must"
 )
 
 // walFrame returns the frame of a transaction that stores value as a Secret.
@@ -34,13 +36,13 @@ func TestScanDataDirectory(t *testing.T) {
 		"backup.db.gz":               {compressGzip(buildEncryptedDB()), "unknown fragments"},
 	} {
 		dir := t.TempDir()
-		must(0, os.MkdirAll(filepath.Join(dir, "member/snap"), 0o700))
-		must(0, os.Symlink(t.TempDir(), filepath.Join(dir, "member/wal")))
-		must(0, os.Symlink(dir, filepath.Join(dir, "loop")))
-		must(0, os.WriteFile(filepath.Join(dir, "member/snap/db"), buildEncryptedDB(), 0o600))
-		must(0, os.WriteFile(filepath.Join(dir, "member/wal/0.wal"), encrypted, 0o600))
-		must(0, os.WriteFile(filepath.Join(dir, path), c.content, 0o600))
-		if got, want := summarizeVerdict(must(ScanPath(t.Context(), dir, Options{})), secretsRule), c.want+" completeness"; got != want {
+		must.Value(0, os.MkdirAll(filepath.Join(dir, "member/snap"), 0o700))
+		must.Value(0, os.Symlink(t.TempDir(), filepath.Join(dir, "member/wal")))
+		must.Value(0, os.Symlink(dir, filepath.Join(dir, "loop")))
+		must.Value(0, os.WriteFile(filepath.Join(dir, "member/snap/db"), buildEncryptedDB(), 0o600))
+		must.Value(0, os.WriteFile(filepath.Join(dir, "member/wal/0.wal"), encrypted, 0o600))
+		must.Value(0, os.WriteFile(filepath.Join(dir, path), c.content, 0o600))
+		if got, want := summarizeVerdict(must.Value(ScanPath(t.Context(), dir, Options{})), secretsRule), c.want+" completeness"; got != want {
 			t.Errorf("%s: the verdict is %q, want %q", path, got, want)
 		}
 	}
@@ -49,9 +51,9 @@ func TestScanDataDirectory(t *testing.T) {
 // With --wal-dir, etcd keeps its log outside the data directory.
 func TestVerdictIsUnknownForDataDirectoryWithoutWAL(t *testing.T) {
 	dir := t.TempDir()
-	must(0, os.MkdirAll(filepath.Join(dir, "member/snap"), 0o700))
-	must(0, os.WriteFile(filepath.Join(dir, "member/snap/db"), buildEncryptedDB(), 0o600))
-	got := summarizeVerdict(must(ScanPath(t.Context(), dir, Options{})), secretsRule, CheckCompleteness, CheckFragments)
+	must.Value(0, os.MkdirAll(filepath.Join(dir, "member/snap"), 0o700))
+	must.Value(0, os.WriteFile(filepath.Join(dir, "member/snap/db"), buildEncryptedDB(), 0o600))
+	got := summarizeVerdict(must.Value(ScanPath(t.Context(), dir, Options{})), secretsRule, CheckCompleteness, CheckFragments)
 	if want := "unknown residual fragments completeness"; got != want {
 		t.Errorf("the verdict is %q, want %q", got, want)
 	}

@@ -6,14 +6,15 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/internal/testutil/prereq"
 )
 
 func TestArchiveCannotFillTempDirAsRoot(t *testing.T) {
 	prereq.RequireRoot(t, "mount a small file system")
 	dir := t.TempDir()
-	must(0, syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=100m"))
-	t.Cleanup(func() { must(0, syscall.Unmount(dir, 0)) })
+	must.Value(0, syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=100m"))
+	t.Cleanup(func() { must.Value(0, syscall.Unmount(dir, 0)) })
 	t.Setenv("TMPDIR", dir)
 
 	chunk := make([]byte, 1<<20)

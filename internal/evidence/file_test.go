@@ -13,13 +13,15 @@ import (
 	"reflect"
 	"strconv"
 	"testing"
+
+	"github.com/baokms/baokms/internal/testutil/must"
 )
 
 func compressGzip(content []byte) []byte {
 	var b bytes.Buffer
 	w := gzip.NewWriter(&b)
-	must(w.Write(content))
-	must(0, w.Close())
+	must.Value(w.Write(content))
+	must.Value(0, w.Close())
 	return b.Bytes()
 }
 
@@ -27,16 +29,16 @@ func compressZip(files ...[]byte) []byte {
 	var b bytes.Buffer
 	w := zip.NewWriter(&b)
 	for i, content := range files {
-		must(must(w.Create(strconv.Itoa(i))).Write(content))
+		must.Value(must.Value(w.Create(strconv.Itoa(i))).Write(content))
 	}
-	must(0, w.Close())
+	must.Value(0, w.Close())
 	return b.Bytes()
 }
 
 // openPipe returns a pipe that yields content.
 func openPipe(t *testing.T, content []byte) *os.File {
 	r, w, err := os.Pipe()
-	must(0, err)
+	must.Value(0, err)
 	t.Cleanup(func() { r.Close() })
 	go func() { w.Write(content); w.Close() }()
 	return r
@@ -48,7 +50,7 @@ func buildEncryptedDB() []byte {
 
 func TestScanReadsArchivesAndPipes(t *testing.T) {
 	snapshot, tmp := appendHash(buildEncryptedDB()), t.TempDir()
-	want := must(Scan(t.Context(), tempFile(t, snapshot), Options{}))
+	want := must.Value(Scan(t.Context(), tempFile(t, snapshot), Options{}))
 	t.Setenv("TMPDIR", tmp)
 	for name, content := range map[string][]byte{"plain": snapshot, "gzip": compressGzip(snapshot), "zip": compressZip(snapshot)} {
 		for _, file := range []*os.File{tempFile(t, content), openPipe(t, content)} {
@@ -60,7 +62,7 @@ func TestScanReadsArchivesAndPipes(t *testing.T) {
 	if got, err := ScanPath(t.Context(), "testdata/kine-0.17.8.db.gz", Options{}); err != nil || got.Source.Kind != SourceKineSQLite {
 		t.Errorf("compressed SQLite database: %+v, %v", got.Source, err)
 	}
-	if files := must(os.ReadDir(tmp)); len(files) > 0 {
+	if files := must.Value(os.ReadDir(tmp)); len(files) > 0 {
 		t.Errorf("temporary files remain: %v", files)
 	}
 }
@@ -72,14 +74,14 @@ func TestSQLiteCopyIsUnlinkedDuringScan(t *testing.T) {
 	t.Setenv("TMPDIR", tmp)
 	assertNoFiles := func(int64, int64) {
 		calls++
-		must(0, filepath.WalkDir(tmp, func(name string, entry fs.DirEntry, err error) error {
+		must.Value(0, filepath.WalkDir(tmp, func(name string, entry fs.DirEntry, err error) error {
 			if err == nil && !entry.IsDir() {
 				t.Fatalf("%s would outlive the process", name)
 			}
 			return err
 		}))
 	}
-	got, err := Scan(t.Context(), openPipe(t, must(os.ReadFile(path))), Options{Progress: assertNoFiles})
+	got, err := Scan(t.Context(), openPipe(t, must.Value(os.ReadFile(path))), Options{Progress: assertNoFiles})
 	if err != nil || calls == 0 || !reflect.DeepEqual(got, want) {
 		t.Errorf("after %d progress calls, Scan() = %+v, %v; want %+v", calls, got, err, want)
 	}
@@ -87,7 +89,7 @@ func TestSQLiteCopyIsUnlinkedDuringScan(t *testing.T) {
 
 func TestScanOfStalledPipeCanBeCanceled(t *testing.T) {
 	r, w, err := os.Pipe()
-	must(0, err)
+	must.Value(0, err)
 	defer r.Close()
 	defer w.Close()
 	ctx, cancel := context.WithCancel(t.Context())
@@ -98,7 +100,7 @@ func TestScanOfStalledPipeCanBeCanceled(t *testing.T) {
 }
 
 func TestScanLabelsDatabaseFileIncomplete(t *testing.T) {
-	e := must(Scan(t.Context(), tempFile(t, buildEncryptedDB()), Options{}))
+	e := must.Value(Scan(t.Context(), tempFile(t, buildEncryptedDB()), Options{}))
 	if s := e.Scan(); s.Incomplete == "" || s.Source != SourceEtcdDatabase || len(s.Needs) != 1 {
 		t.Errorf("unexpected scan: %+v", s)
 	}
@@ -114,7 +116,7 @@ func TestScanRejectsUnsupportedInput(t *testing.T) {
 	snapshot := appendHash(buildEncryptedDB())
 	gzipped, zipped := compressGzip(snapshot), compressZip(snapshot)
 	var archive bytes.Buffer
-	must(0, tar.NewWriter(&archive).WriteHeader(&tar.Header{Name: "snapshot.db"}))
+	must.Value(0, tar.NewWriter(&archive).WriteHeader(&tar.Header{Name: "snapshot.db"}))
 	for name, c := range map[string]struct {
 		content []byte
 		want    error

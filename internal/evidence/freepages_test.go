@@ -12,6 +12,8 @@ import (
 	"testing"
 
 	"go.etcd.io/bbolt"
+
+	"github.com/baokms/baokms/internal/testutil/must"
 )
 
 const residueMarker = "PLANTED!"
@@ -29,14 +31,14 @@ type boltStore struct {
 
 func newBoltStore(t testing.TB) *boltStore {
 	options := &bbolt.Options{NoSync: true, NoGrowSync: true, NoFreelistSync: true, PageSize: 4096}
-	s := &boltStore{db: must(bbolt.Open(filepath.Join(t.TempDir(), "db"), 0o600, options))}
+	s := &boltStore{db: must.Value(bbolt.Open(filepath.Join(t.TempDir(), "db"), 0o600, options))}
 	t.Cleanup(func() { s.db.Close() })
 	return s
 }
 
 func (s *boltStore) update(f func(*bbolt.Bucket)) {
-	must(0, s.db.Update(func(tx *bbolt.Tx) error {
-		f(must(tx.CreateBucketIfNotExists([]byte("key"))))
+	must.Value(0, s.db.Update(func(tx *bbolt.Tx) error {
+		f(must.Value(tx.CreateBucketIfNotExists([]byte("key"))))
 		return nil
 	}))
 }
@@ -45,7 +47,7 @@ func (s *boltStore) put(changes ...change) {
 	s.update(func(bucket *bbolt.Bucket) {
 		for _, c := range changes {
 			s.revision++
-			must(0, putRevision(bucket, s.revision, c))
+			must.Value(0, putRevision(bucket, s.revision, c))
 		}
 	})
 }
@@ -54,14 +56,14 @@ func (s *boltStore) put(changes ...change) {
 func (s *boltStore) discard(last int) {
 	s.update(func(bucket *bbolt.Bucket) {
 		for revision := range uint64(last + 1) {
-			must(0, bucket.Delete(append(binary.BigEndian.AppendUint64(nil, revision), "_\x00\x00\x00\x00\x00\x00\x00\x00"...)))
+			must.Value(0, bucket.Delete(append(binary.BigEndian.AppendUint64(nil, revision), "_\x00\x00\x00\x00\x00\x00\x00\x00"...)))
 		}
 	})
 }
 
 func (s *boltStore) snapshot() []byte {
 	var content bytes.Buffer
-	must(0, s.db.View(func(tx *bbolt.Tx) error { _, err := tx.WriteTo(&content); return err }))
+	must.Value(0, s.db.View(func(tx *bbolt.Tx) error { _, err := tx.WriteTo(&content); return err }))
 	return appendHash(content.Bytes())
 }
 
@@ -86,10 +88,10 @@ func TestVerdictNeverPassesWithMarkerInFreePages(t *testing.T) {
 			if !bytes.Contains(snapshot, []byte(residueMarker)) {
 				break
 			}
-			e := must(Scan(t.Context(), tempFile(t, snapshot), Options{}))
+			e := must.Value(Scan(t.Context(), tempFile(t, snapshot), Options{}))
 			verdict := summarizeVerdict(e, secretsRule)
 			verdicts[verdict]++
-			if verdict == "pass" || strings.Contains(e.Text()+string(must(json.Marshal(e))), residueMarker) {
+			if verdict == "pass" || strings.Contains(e.Text()+string(must.Value(json.Marshal(e))), residueMarker) {
 				t.Fatalf("seed %d, step %d: the verdict is %q:\n%s", seed, step, verdict, e.Text())
 			}
 		}
@@ -104,7 +106,7 @@ func TestVerdictPassesOnBusyDatabase(t *testing.T) {
 	random, store := rand.New(rand.NewPCG(1, 0)), newBoltStore(t)
 	for step := range 60 {
 		store.putTraffic(random)
-		e := must(Scan(t.Context(), tempFile(t, store.snapshot()), Options{}))
+		e := must.Value(Scan(t.Context(), tempFile(t, store.snapshot()), Options{}))
 		if verdict := summarizeVerdict(e, secretsRule); verdict != "pass" {
 			t.Fatalf("step %d: the verdict is %q: %+v", step, verdict, e.Residue)
 		}
@@ -117,7 +119,7 @@ func TestVerdictNeverPassesWithMarkerInPageSlack(t *testing.T) {
 	for end := pageSize; end <= len(db); end += pageSize {
 		marked := slices.Clone(db)
 		copy(marked[end-len(residueMarker):], residueMarker)
-		e := must(Scan(t.Context(), tempFile(t, appendHash(marked)), Options{}))
+		e := must.Value(Scan(t.Context(), tempFile(t, appendHash(marked)), Options{}))
 		if verdict := summarizeVerdict(e, secretsRule); verdict != "unknown fragments" {
 			t.Errorf("page %d: the verdict is %q", end/pageSize-1, verdict)
 		}
@@ -129,7 +131,7 @@ func TestVerdictFailsForResidueOfFormerProvider(t *testing.T) {
 		store := newBoltStore(t)
 		store.put(change{"/registry/secrets/a/b", value}, change{"/registry/secrets/a/b", encryptedValue("kms-a", 1, 9)})
 		store.discard(1)
-		e := must(Scan(t.Context(), tempFile(t, store.snapshot()), Options{}))
+		e := must.Value(Scan(t.Context(), tempFile(t, store.snapshot()), Options{}))
 		if verdict := summarizeVerdict(e, secretsRule); verdict != "fail residual" {
 			t.Errorf("%.20q: the verdict is %q", value, verdict)
 		}

@@ -16,15 +16,8 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/baokms/baokms/api/retirement"
+	"github.com/baokms/baokms/internal/testutil/must"
 )
-
-// must panics if test setup fails.
-func must[T any](value T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return value
-}
 
 func appendField(b []byte, n protowire.Number, v []byte) []byte {
 	return protowire.AppendBytes(protowire.AppendTag(b, n, protowire.BytesType), v)
@@ -71,12 +64,12 @@ func buildDB(changes []change) []byte { return buildCompactedDB(changes, 0) }
 // buildCompactedDB is like buildDB, but drops the superseded revisions and tombstones up to
 // revision. The first change is revision 2.
 func buildCompactedDB(changes []change, revision int) []byte {
-	dir := must(os.MkdirTemp("", "evidence-"))
+	dir := must.Value(os.MkdirTemp("", "evidence-"))
 	defer func() { _ = os.RemoveAll(dir) }()
-	db := must(bbolt.Open(filepath.Join(dir, "db"), 0o600, &bbolt.Options{NoSync: true, PageSize: pageSize}))
+	db := must.Value(bbolt.Open(filepath.Join(dir, "db"), 0o600, &bbolt.Options{NoSync: true, PageSize: pageSize}))
 	defer func() { _ = db.Close() }()
-	must(0, db.Update(func(tx *bbolt.Tx) error {
-		bucket := must(tx.CreateBucket([]byte("key")))
+	must.Value(0, db.Update(func(tx *bbolt.Tx) error {
+		bucket := must.Value(tx.CreateBucket([]byte("key")))
 		for i, c := range changes {
 			superseded := slices.ContainsFunc(changes[i+1:max(i+1, revision-1)], func(later change) bool { return later.key == c.key })
 			if i+2 <= revision && (superseded || c.value == nil) {
@@ -89,11 +82,11 @@ func buildCompactedDB(changes []change, revision int) []byte {
 		if revision == 0 {
 			return nil
 		}
-		return must(tx.CreateBucket([]byte("meta"))).Put([]byte("finishedCompactRev"),
+		return must.Value(tx.CreateBucket([]byte("meta"))).Put([]byte("finishedCompactRev"),
 			append(binary.BigEndian.AppendUint64(nil, uint64(revision)), "_\x00\x00\x00\x00\x00\x00\x00\x00"...))
 	}))
 	var content bytes.Buffer
-	must(0, db.View(func(tx *bbolt.Tx) error { _, err := tx.WriteTo(&content); return err }))
+	must.Value(0, db.View(func(tx *bbolt.Tx) error { _, err := tx.WriteTo(&content); return err }))
 	return content.Bytes()
 }
 
@@ -119,8 +112,8 @@ func appendHash(content []byte) []byte {
 
 // tempFile returns an open temporary file that contains content.
 func tempFile(t testing.TB, content []byte) *os.File {
-	file := must(os.CreateTemp(t.TempDir(), ""))
+	file := must.Value(os.CreateTemp(t.TempDir(), ""))
 	t.Cleanup(func() { _ = file.Close() })
-	must(io.Copy(file, bytes.NewReader(content)))
+	must.Value(io.Copy(file, bytes.NewReader(content)))
 	return file
 }

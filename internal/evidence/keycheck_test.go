@@ -9,6 +9,7 @@ import (
 	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/api/retirement"
 	"github.com/baokms/baokms/internal/testutil/goldentest"
+	"github.com/baokms/baokms/internal/testutil/must"
 )
 
 // The test vector from docs/design/identity.md, for key version 3.
@@ -31,7 +32,7 @@ func writeFiles(t *testing.T, contents ...string) []string {
 	var paths []string
 	for _, c := range contents {
 		path := filepath.Join(t.TempDir(), "file")
-		must(0, os.WriteFile(path, []byte(c), 0o600))
+		must.Value(0, os.WriteFile(path, []byte(c), 0o600))
 		paths = append(paths, path)
 	}
 	return paths
@@ -47,7 +48,7 @@ func TestCompareKey(t *testing.T) {
 		raised  = `{"data": {"latest_version": 4, "min_available_version": 0, "min_decryption_version": 4, "keys": {"4": 1715803300}}}`
 		trimmed = `{"data": {"latest_version": 4, "min_available_version": 4, "min_decryption_version": 4, "keys": {"4": 1715803300}}}`
 	)
-	nodeReport := string(must(os.ReadFile("../../api/report/testdata/node-healthy.json")))
+	nodeReport := string(must.Value(os.ReadFile("../../api/report/testdata/node-healthy.json")))
 	live := KeyUsage{ScanNeed: retirement.ScanNeed{ProviderName: "kms-a", KeyIDHash: v3KeyIDHash,
 		TransitVersion: 3, Resource: "secrets", Live: 2, Retained: 1}}
 	retained := live

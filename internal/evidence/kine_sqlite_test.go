@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/baokms/baokms/internal/testutil/must"
 )
 
 const kineMarker = "MARKER"
@@ -18,13 +20,13 @@ func kinePlaintext(size int) []byte {
 }
 
 func insertKineSecret(db *sql.DB, revision int, value []byte) {
-	must(db.Exec(`INSERT INTO kine VALUES (?, ?, 1, 0, 0, 0, 0, ?, NULL)`, revision, fmt.Sprint("/registry/secrets/a/", revision), value))
+	must.Value(db.Exec(`INSERT INTO kine VALUES (?, ?, 1, 0, 0, 0, 0, ?, NULL)`, revision, fmt.Sprint("/registry/secrets/a/", revision), value))
 }
 
 func mustScanSQLite(t *testing.T, path string) Evidence {
 	t.Helper()
 	// Closing the file early would release the locks of the test's own connection.
-	file := must(os.Open(path))
+	file := must.Value(os.Open(path))
 	t.Cleanup(func() { _ = file.Close() })
 	result, err := Scan(t.Context(), file, Options{})
 	if err != nil {
@@ -44,7 +46,7 @@ func TestSQLiteScanFindsWALThroughSymlink(t *testing.T) {
 	path, db := openKineFixture(t)
 	insertKineSecret(db, 100, encryptedValue("kms-a", 1, 9))
 	link := filepath.Join(t.TempDir(), "link")
-	must(0, os.Symlink(path, link))
+	must.Value(0, os.Symlink(path, link))
 	if got := mustScanSQLite(t, link).Source.Revision; got != 100 {
 		t.Errorf("revision = %d, want 100 from the WAL", got)
 	}
@@ -53,11 +55,11 @@ func TestSQLiteScanFindsWALThroughSymlink(t *testing.T) {
 func TestSQLiteFileCopyIsIncomplete(t *testing.T) {
 	path, db := openKineFixture(t)
 	insertKineSecret(db, 100, encryptedValue("kms-a", 1, 9))
-	copied := tempFile(t, must(os.ReadFile(path))).Name()
+	copied := tempFile(t, must.Value(os.ReadFile(path))).Name()
 	if got := mustScanSQLite(t, copied).Scan(); got.Revision != 17 || got.Incomplete == "" {
 		t.Errorf("without the WAL: got %+v, want an incomplete scan at revision 17", got)
 	}
-	must(0, os.WriteFile(copied+"-wal", must(os.ReadFile(path + "-wal"))[:5000], 0o600))
+	must.Value(0, os.WriteFile(copied+"-wal", must.Value(os.ReadFile(path + "-wal"))[:5000], 0o600))
 	if got := mustScanSQLite(t, copied).Scan(); got.Revision != 17 || got.Incomplete == "" {
 		t.Errorf("with a truncated WAL: got %+v, want an incomplete scan at revision 17", got)
 	}
@@ -65,7 +67,7 @@ func TestSQLiteFileCopyIsIncomplete(t *testing.T) {
 
 func TestKinePreviousValueIsResidue(t *testing.T) {
 	path, db := openKineFixture(t)
-	must(db.Exec(`UPDATE kine SET old_value = ? WHERE name = '/registry/secrets/a/left'`, kinePlaintext(60)))
+	must.Value(db.Exec(`UPDATE kine SET old_value = ? WHERE name = '/registry/secrets/a/left'`, kinePlaintext(60)))
 	want := ResidualValues{Location: LocationPreviousValues, Resource: "secrets", Encryption: Identity, Count: 1}
 	if got := mustScanSQLite(t, path).Residue.Values; !slices.Contains(got, want) {
 		t.Errorf("residue = %+v, want it to contain %+v", got, want)
@@ -89,12 +91,12 @@ func TestSQLiteResidueCoversRawSearch(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			path, db := openKineFixture(t)
-			must(db.Exec(`PRAGMA synchronous = OFF`))
+			must.Value(db.Exec(`PRAGMA synchronous = OFF`))
 			for revision := 100; revision < 140; revision += 2 {
 				insertKineSecret(db, revision, kinePlaintext(c.size))
 				insertKineSecret(db, revision+1, encryptedValue("kms-a", 1, 300))
 			}
-			must(db.Exec(c.statements))
+			must.Value(db.Exec(c.statements))
 			got, markerBytes := mustScanSQLite(t, path), 0
 			for _, suffix := range []string{"", "-wal", "-journal"} {
 				content, _ := os.ReadFile(path + suffix)
@@ -113,13 +115,13 @@ func TestSQLiteResidueCoversRawSearch(t *testing.T) {
 func TestVacuumedSQLiteBackupIsCompleteAndHasNoFragments(t *testing.T) {
 	for _, rows := range []int{0, 100, 700, 15000} {
 		_, db := openKineFixture(t)
-		must(db.Exec(`
+		must.Value(db.Exec(`
 			WITH RECURSIVE n(i) AS (SELECT 100 UNION ALL SELECT i + 1 FROM n WHERE i < 100 + ?)
 			INSERT INTO kine SELECT i, printf('/registry/secrets/%d/%.*c', i * i % 977, i % 90, 'x'), 1, 0, 0, i, 0,
 				printf('k8s:enc:aescbc:v1:%.*c', iif(i % 20, i % 300, i * i % 9000), 'x'), NULL FROM n`, rows))
 		backup := filepath.Join(t.TempDir(), "backup.db")
-		must(db.Exec(`PRAGMA secure_delete = ON`))
-		must(db.Exec(`VACUUM INTO ?`, backup))
+		must.Value(db.Exec(`PRAGMA secure_delete = ON`))
+		must.Value(db.Exec(`VACUUM INTO ?`, backup))
 		if got := mustScanSQLite(t, backup); got.Source.Incomplete != "" || countUnattributedBytes(got) > 0 {
 			t.Errorf("%d rows: got %+v and %+v", rows, got.Source, got.Residue)
 		}
@@ -129,8 +131,8 @@ func TestVacuumedSQLiteBackupIsCompleteAndHasNoFragments(t *testing.T) {
 func TestSQLiteStatisticsAreNotFragments(t *testing.T) {
 	_, db := openKineFixture(t)
 	backup := filepath.Join(t.TempDir(), "backup.db")
-	must(db.Exec(`PRAGMA secure_delete = ON; ANALYZE`))
-	must(db.Exec(`VACUUM INTO ?`, backup))
+	must.Value(db.Exec(`PRAGMA secure_delete = ON; ANALYZE`))
+	must.Value(db.Exec(`VACUUM INTO ?`, backup))
 	if got := countUnattributedBytes(mustScanSQLite(t, backup)); got > 0 {
 		t.Errorf("the backup has %d unattributed bytes", got)
 	}
@@ -167,7 +169,7 @@ func TestSQLiteResidueIsIdentifiedByKind(t *testing.T) {
 	} {
 		path, db := openKineFixture(t)
 		insertKineSecret(db, 100, []byte(value))
-		must(db.Exec(`DELETE FROM kine WHERE id = 100`))
+		must.Value(db.Exec(`DELETE FROM kine WHERE id = 100`))
 		var got []string
 		for _, residue := range mustScanSQLite(t, path).Residue.Values {
 			if residue.Location == LocationWAL {
@@ -188,8 +190,8 @@ func TestSQLiteScanRejectsDamagedRowsAndShadowedTables(t *testing.T) {
 		`CREATE VIEW pragma_quick_check AS SELECT 'ok' AS quick_check`,
 	} {
 		path, db := openKineFixture(t)
-		must(db.Exec(statement))
-		must(0, db.Close())
+		must.Value(db.Exec(statement))
+		must.Value(0, db.Close())
 		if _, err := ScanPath(t.Context(), path, Options{}); err == nil || strings.Contains(err.Error(), kineMarker) {
 			t.Errorf("%s: got %v, want an error that quotes no stored data", statement, err)
 		}

@@ -9,6 +9,8 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+
+	"github.com/baokms/baokms/internal/testutil/must"
 )
 
 // openKineFixture opens a copy of a database created by kine 0.17.8. As with a running k3s, writes
@@ -16,24 +18,24 @@ import (
 // with version 2 and the old revisions were compacted.
 func openKineFixture(t *testing.T) (path string, db *sql.DB) {
 	path = filepath.Join(t.TempDir(), "state #1?.db")
-	compressed := must(os.Open("testdata/kine-0.17.8.db.gz"))
+	compressed := must.Value(os.Open("testdata/kine-0.17.8.db.gz"))
 	defer func() { _ = compressed.Close() }()
-	must(0, os.WriteFile(path, must(io.ReadAll(must(gzip.NewReader(compressed)))), 0o600))
-	db = must(sql.Open("sqlite", "file:"+strings.NewReplacer("#", "%23", "?", "%3f").Replace(path)))
+	must.Value(0, os.WriteFile(path, must.Value(io.ReadAll(must.Value(gzip.NewReader(compressed)))), 0o600))
+	db = must.Value(sql.Open("sqlite", "file:"+strings.NewReplacer("#", "%23", "?", "%3f").Replace(path)))
 	t.Cleanup(func() { _ = db.Close() })
 	return path, db
 }
 
 func TestScanKine(t *testing.T) {
 	path, db := openKineFixture(t)
-	file := must(os.Open(path))
+	file := must.Value(os.Open(path))
 	defer func() { _ = file.Close() }()
 	initial, err := Scan(t.Context(), file, Options{})
 	if want := []KeyUsage{keyUsage("ours", 1, "secrets", 1, 0), keyUsage("ours", 2, "secrets", 2, 0)}; err != nil ||
 		initial.Source.Revision != 17 || !reflect.DeepEqual(initial.KeyUsage, want) {
 		t.Errorf("unexpected result for the unmodified fixture: %+v, %v", initial, err)
 	}
-	must(db.Exec(`DELETE FROM kine`))
+	must.Value(db.Exec(`DELETE FROM kine`))
 	old, current := encryptedValue("kms-a", 1, 5000), encryptedValue("kms-a", 2, 9)
 	for _, r := range []struct {
 		id       int
@@ -58,7 +60,7 @@ func TestScanKine(t *testing.T) {
 		{19, "/registry/secrets/a/unrecognized", false, 0, []byte("x"), nil},
 		{20, "/registry/kms.baokms.io/kmsrotationplans/plan", false, 0, []byte("{}"), nil},
 	} {
-		must(db.Exec(`INSERT INTO kine VALUES (?, ?, 0, ?, 0, ?, 0, ?, ?)`, r.id, r.name, r.deleted, r.previous, r.value, r.replaced))
+		must.Value(db.Exec(`INSERT INTO kine VALUES (?, ?, 0, ?, 0, ?, 0, ?, ?)`, r.id, r.name, r.deleted, r.previous, r.value, r.replaced))
 	}
 	got, err := Scan(t.Context(), file, Options{})
 	if err != nil {
@@ -75,12 +77,12 @@ func TestScanKine(t *testing.T) {
 		t.Errorf("Source = %+v, want revision 20, a hash and one plan", s)
 	}
 	// After k3s stops, the result is the same and the scan creates no extra files.
-	must(0, db.Close())
+	must.Value(0, db.Close())
 	again, err := Scan(t.Context(), file, Options{})
 	if err != nil || again.Source.SHA256 != got.Source.SHA256 || !reflect.DeepEqual(again.KeyUsage, got.KeyUsage) {
 		t.Errorf("the result changed after closing the database: %+v, %v", again, err)
 	}
-	if entries := must(os.ReadDir(filepath.Dir(path))); len(entries) != 1 {
+	if entries := must.Value(os.ReadDir(filepath.Dir(path))); len(entries) != 1 {
 		t.Errorf("the directory contains %v, want only the database", entries)
 	}
 }
@@ -88,11 +90,11 @@ func TestScanKine(t *testing.T) {
 func TestScanKineRejectsInvalidDatabase(t *testing.T) {
 	path, db := openKineFixture(t)
 	for i := range 50 {
-		must(db.Exec(`INSERT INTO kine (name, deleted, prev_revision, value) VALUES ('/registry/secrets/a/b', 0, ?, ?)`,
+		must.Value(db.Exec(`INSERT INTO kine (name, deleted, prev_revision, value) VALUES ('/registry/secrets/a/b', 0, ?, ?)`,
 			i, encryptedValue("kms-a", 1, 900)))
 	}
-	must(0, db.Close())
-	valid := must(os.ReadFile(path))
+	must.Value(0, db.Close())
+	valid := must.Value(os.ReadFile(path))
 	for name, c := range map[string]struct {
 		content []byte
 		want    string
@@ -101,7 +103,7 @@ func TestScanKineRejectsInvalidDatabase(t *testing.T) {
 		"partial page":  {valid[:len(valid)-1], "truncated"},
 		"only a header": {valid[:20], "truncated"},
 		"corrupt page":  {append(append(append([]byte{}, valid[:8192]...), make([]byte, 4096)...), valid[12288:]...), "-wal"},
-		"no kine table": {must(os.ReadFile(newNonKineDatabase(t))), "no kine table"},
+		"no kine table": {must.Value(os.ReadFile(newNonKineDatabase(t))), "no kine table"},
 	} {
 		if got, err := Scan(t.Context(), tempFile(t, c.content), Options{}); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: %+v, %v, want %q", name, got, err, c.want)
@@ -111,7 +113,7 @@ func TestScanKineRejectsInvalidDatabase(t *testing.T) {
 
 func newNonKineDatabase(t *testing.T) string {
 	path, db := openKineFixture(t)
-	must(db.Exec(`ALTER TABLE kine RENAME TO other`))
-	must(0, db.Close())
+	must.Value(db.Exec(`ALTER TABLE kine RENAME TO other`))
+	must.Value(0, db.Close())
 	return path
 }

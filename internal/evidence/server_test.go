@@ -10,6 +10,8 @@ import (
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
+
+	"github.com/baokms/baokms/internal/testutil/must"
 )
 
 // faultyMember is an etcd member that serves only gRPC, like those of k3s and RKE2. It sends a
@@ -36,12 +38,12 @@ func (m *faultyMember) Snapshot(_ *etcdserverpb.SnapshotRequest, stream etcdserv
 }
 
 func (m *faultyMember) scan(t *testing.T) (Evidence, error) {
-	listener, server := must(net.Listen("tcp", "127.0.0.1:0")), grpc.NewServer()
+	listener, server := must.Value(net.Listen("tcp", "127.0.0.1:0")), grpc.NewServer()
 	etcdserverpb.RegisterKVServer(server, m)
 	etcdserverpb.RegisterMaintenanceServer(server, m)
 	go server.Serve(listener)
 	defer server.Stop()
-	return must(NewServer("http://"+listener.Addr().String()+"/", Credentials{})).Scan(t.Context(), Options{})
+	return must.Value(NewServer("http://"+listener.Addr().String()+"/", Credentials{})).Scan(t.Context(), Options{})
 }
 
 func TestEtcdScanRequiresHealthyMember(t *testing.T) {
@@ -61,7 +63,7 @@ func TestEtcdScanRequiresHealthyMember(t *testing.T) {
 func TestPostgreSQLAddressMatchesKine(t *testing.T) {
 	credentials := Credentials{User: "reader@host", Password: "a b+c&d%"}
 	for address, database := range map[string]string{"postgres://db": "kubernetes", "postgresql://u:p@db/Tenant": "tenant"} {
-		got := must(parsePostgreSQLAddress(address, credentials))
+		got := must.Value(parsePostgreSQLAddress(address, credentials))
 		if got.Database != database || got.User != credentials.User || got.Password != credentials.Password {
 			t.Errorf("%s: got database %q, user %q and password %q", address, got.Database, got.User, got.Password)
 		}

@@ -15,6 +15,8 @@ import (
 
 	"go.etcd.io/bbolt"
 	"pgregory.net/rapid"
+
+	"github.com/baokms/baokms/internal/testutil/must"
 )
 
 // thirdPartyTransitValue comes from a KMS v2 provider that uses Transit without a version
@@ -128,7 +130,7 @@ func TestScanRejectsInvalidFiles(t *testing.T) {
 	canceledCtx, cancel := context.WithCancel(t.Context())
 	cancel()
 	inUse := tempFile(t, db)
-	running := must(bbolt.Open(inUse.Name(), 0o600, nil))
+	running := must.Value(bbolt.Open(inUse.Name(), 0o600, nil))
 	defer func() { _ = running.Close() }()
 	for name, c := range map[string]struct {
 		ctx  context.Context
@@ -158,7 +160,7 @@ func TestScanRejectsInvalidFiles(t *testing.T) {
 func TestScanSurvivesConcurrentTruncation(t *testing.T) {
 	file := tempFile(t, appendHash(buildDB([]change{{"/registry/secrets/a/b", encryptedValue("kms-a", 1, 10<<20)},
 		{"/registry/secrets/a/c", encryptedValue("kms-a", 1, 10<<20)}})))
-	_, err := Scan(t.Context(), file, Options{Progress: func(int64, int64) { must(0, file.Truncate(0)) }})
+	_, err := Scan(t.Context(), file, Options{Progress: func(int64, int64) { must.Value(0, file.Truncate(0)) }})
 	if !errors.Is(err, errReadFault) {
 		t.Errorf("error = %v, want errReadFault", err)
 	}

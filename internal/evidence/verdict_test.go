@@ -8,6 +8,7 @@ import (
 	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/apiserver/encryptionconfig"
 	"github.com/baokms/baokms/internal/testutil/goldentest"
+	"github.com/baokms/baokms/internal/testutil/must"
 )
 
 const (
@@ -29,7 +30,7 @@ var secretsRule = configRule("secrets", kmsEntry, identityEntry)
 
 // summarizeVerdict verifies e and returns the result, followed by the checks that did not pass.
 func summarizeVerdict(e Evidence, rules string, ignored ...string) string {
-	e.Verify(must(encryptionconfig.Parse(configFile(rules))), ignored)
+	e.Verify(must.Value(encryptionconfig.Parse(configFile(rules))), ignored)
 	summary := string(e.Verdict.Result)
 	for _, check := range e.Verdict.Checks {
 		if check.Result != report.Pass {
@@ -79,7 +80,7 @@ func TestVerdict(t *testing.T) {
 		"exemption":                 {configRule("events", identityEntry) + cover("'*.*'"), "/registry/events/a/b", plain, "pass"},
 	} {
 		file := tempFile(t, appendHash(buildDB([]change{{c.key, c.value}, {"/registry/secrets/a/current", encrypted}})))
-		if got := summarizeVerdict(must(Scan(t.Context(), file, Options{})), c.rules); got != c.want {
+		if got := summarizeVerdict(must.Value(Scan(t.Context(), file, Options{})), c.rules); got != c.want {
 			t.Errorf("%s: the verdict is %q, want %q", name, got, c.want)
 		}
 	}
@@ -100,14 +101,14 @@ func TestWorstResultCombinesVerdictAndKeyCheck(t *testing.T) {
 
 func TestVerdictRequiresCoveredObject(t *testing.T) {
 	file := tempFile(t, appendHash(buildDB([]change{{"/registry/pods/a/b", []byte("k8s\x00x")}})))
-	if got := summarizeVerdict(must(Scan(t.Context(), file, Options{})), secretsRule); got != "unknown live" {
+	if got := summarizeVerdict(must.Value(Scan(t.Context(), file, Options{})), secretsRule); got != "unknown live" {
 		t.Errorf("the verdict is %q, want unknown", got)
 	}
 }
 
 func TestNoRewriteIsSuggestedWhileIdentityIsFirst(t *testing.T) {
 	e := Evidence{KeyUsage: []KeyUsage{keyUsage("kms-a", 1, "secrets", 1, 0)}}
-	e.Verify(must(encryptionconfig.Parse(configFile(configRule("secrets", identityEntry, kmsEntry)))), nil)
+	e.Verify(must.Value(encryptionconfig.Parse(configFile(configRule("secrets", identityEntry, kmsEntry)))), nil)
 	if resources := e.resourcesToRewrite(); len(resources) > 0 {
 		t.Errorf("a rewrite of %v would decrypt the objects", resources)
 	}
@@ -127,7 +128,7 @@ func TestVerdictText(t *testing.T) {
 		},
 	}
 	goldentest.Check(t, "testdata/verdict-none.txt", e.Text())
-	e.Verify(must(encryptionconfig.Parse(configFile(configRule("secrets, events", kmsEntry)))), []string{CheckFragments})
+	e.Verify(must.Value(encryptionconfig.Parse(configFile(configRule("secrets, events", kmsEntry)))), []string{CheckFragments})
 	goldentest.Check(t, "testdata/verdict-residue.txt", e.Text())
 }
 

@@ -21,6 +21,7 @@ import (
 	"github.com/baokms/baokms/api/v1alpha1"
 	"github.com/baokms/baokms/internal/controller/openbaocluster/certs"
 	"github.com/baokms/baokms/internal/controller/openbaocluster/snapshot"
+	"github.com/baokms/baokms/internal/testutil/must"
 )
 
 const (
@@ -73,16 +74,9 @@ func (f *backupFixture) respond(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func (f *backupFixture) must(err error) {
-	f.t.Helper()
-	if err != nil {
-		f.t.Fatal(err)
-	}
-}
-
 func (f *backupFixture) reconcile() {
 	f.t.Helper()
-	f.must(f.backups().reconcile(f.t.Context()))
+	must.Succeed(f.t, f.backups().reconcile(f.t.Context()))
 }
 
 func (f *backupFixture) setKeyVersion(version int64, created string) snapshot.KeyVersion {
@@ -93,7 +87,7 @@ func (f *backupFixture) setKeyVersion(version int64, created string) snapshot.Ke
 func (f *backupFixture) expectRunningJobs(want int) []batchv1.Job {
 	f.t.Helper()
 	jobs := &batchv1.JobList{}
-	f.must(f.client.List(f.t.Context(), jobs))
+	must.Succeed(f.t, f.client.List(f.t.Context(), jobs))
 	running := slices.DeleteFunc(jobs.Items, func(job batchv1.Job) bool { return len(job.Status.Conditions) > 0 })
 	if len(running) != want {
 		f.t.Fatalf("got %d running Jobs, want %d", len(running), want)
@@ -110,10 +104,10 @@ func (f *backupFixture) finishJob(result snapshot.Result, jobErr error) {
 		outcome = batchv1.JobFailed
 	}
 	job.Status.Conditions = []batchv1.JobCondition{{Type: outcome, Status: corev1.ConditionTrue, LastTransitionTime: now}}
-	f.must(f.client.Status().Update(f.t.Context(), &job))
+	must.Succeed(f.t, f.client.Status().Update(f.t.Context(), &job))
 	message, err := json.Marshal(snapshot.NewReport(result, jobErr))
-	f.must(err)
-	f.must(f.client.Create(f.t.Context(), &corev1.Pod{
+	must.Succeed(f.t, err)
+	must.Succeed(f.t, f.client.Create(f.t.Context(), &corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{Namespace: job.Namespace, GenerateName: job.Name, Labels: map[string]string{batchv1.JobNameLabel: job.Name}},
 		Status: corev1.PodStatus{ContainerStatuses: []corev1.ContainerStatus{{
 			State: corev1.ContainerState{Terminated: &corev1.ContainerStateTerminated{Message: string(message), FinishedAt: now}},
@@ -342,9 +336,9 @@ func TestSnapshotVolumeIsRetained(t *testing.T) {
 	volume := &corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: "v"}, Spec: corev1.PersistentVolumeSpec{
 		ClaimRef: &corev1.ObjectReference{UID: "2"}, PersistentVolumeReclaimPolicy: corev1.PersistentVolumeReclaimDelete,
 	}}
-	f.must(f.client.Create(t.Context(), volume))
+	must.Succeed(f.t, f.client.Create(t.Context(), volume))
 	f.reconcile()
-	f.must(f.client.Get(t.Context(), client.ObjectKeyFromObject(volume), volume))
+	must.Succeed(f.t, f.client.Get(t.Context(), client.ObjectKeyFromObject(volume), volume))
 	if got := volume.Spec.PersistentVolumeReclaimPolicy; got != corev1.PersistentVolumeReclaimRetain {
 		t.Errorf("reclaim policy = %s, want Retain", got)
 	}
@@ -352,14 +346,14 @@ func TestSnapshotVolumeIsRetained(t *testing.T) {
 
 func (f *backupFixture) setSavedCA(certificate string) {
 	body, err := json.Marshal(map[string]any{"data": caBackup{Secret: map[string][]byte{certs.Cert: []byte(certificate)}}})
-	f.must(err)
+	must.Succeed(f.t, err)
 	f.responses.Store(caBackupPath, string(body))
 }
 
 func (f *backupFixture) expectCASecret(want string) {
 	f.t.Helper()
 	secret, err := f.getSecret(f.t.Context(), "bao-ca")
-	f.must(err)
+	must.Succeed(f.t, err)
 	if got := string(secret.Data[certs.Cert]); got != want {
 		f.t.Errorf("the Secret contains the %s CA, want the %s one", got, want)
 	}
@@ -397,7 +391,7 @@ func TestCABackupOverwritesOnlyProvisionalSecret(t *testing.T) {
 			f.expectCASecret(c.want)
 			f.expectRunningJobs(c.snapshots)
 			leader, err := f.connector().newClient("bao-0", time.Minute)
-			f.must(err)
+			must.Succeed(f.t, err)
 			if backup, err := readCABackup(t.Context(), leader); err != nil || string(backup.Secret[certs.Cert]) != c.want {
 				t.Errorf("OpenBao contains %q (error: %v), want the %s CA", backup.Secret, err, c.want)
 			}

@@ -14,6 +14,7 @@ import (
 	"github.com/baokms/baokms/api/v1alpha1"
 	"github.com/baokms/baokms/internal/controller/openbaocluster/render"
 	"github.com/baokms/baokms/internal/controller/openbaocluster/snapshot"
+	"github.com/baokms/baokms/internal/testutil/must"
 )
 
 // newRestoreFixture is like newBackupFixture, but the cluster is not initialized.
@@ -21,8 +22,8 @@ func newRestoreFixture(t *testing.T, objects ...client.Object) *backupFixture {
 	f := newBackupFixture(t, objects...)
 	f.cluster.Status = v1alpha1.OpenBaoClusterStatus{}
 	f.resetObserved()
-	f.must(f.client.Update(t.Context(), f.cluster))
-	f.must(f.refreshWorkloads(t.Context()))
+	must.Succeed(f.t, f.client.Update(t.Context(), f.cluster))
+	must.Succeed(f.t, f.refreshWorkloads(t.Context()))
 	return f
 }
 
@@ -69,7 +70,7 @@ func TestInitializationRequiresSuccessfulBackupCheck(t *testing.T) {
 
 func TestReleasedSnapshotVolumeBlocksInitialization(t *testing.T) {
 	f := newRestoreFixture(t)
-	f.must(f.client.Create(t.Context(), &corev1.PersistentVolume{
+	must.Succeed(f.t, f.client.Create(t.Context(), &corev1.PersistentVolume{
 		ObjectMeta: metav1.ObjectMeta{Name: "v"},
 		Spec:       corev1.PersistentVolumeSpec{ClaimRef: &corev1.ObjectReference{Namespace: "keys", Name: "backups"}},
 		Status:     corev1.PersistentVolumeStatus{Phase: corev1.VolumeReleased},
@@ -98,7 +99,7 @@ func TestIncompleteRestoreIsNotAdopted(t *testing.T) {
 func (f *backupFixture) startFirstPod(uid types.UID, clusterID string) {
 	f.t.Helper()
 	pod := metav1.ObjectMeta{Namespace: "keys", Name: "bao-0", UID: uid, Labels: render.Labels(f.cluster)}
-	f.must(f.client.Create(f.t.Context(), &corev1.Pod{ObjectMeta: pod}))
+	must.Succeed(f.t, f.client.Create(f.t.Context(), &corev1.Pod{ObjectMeta: pod}))
 	f.setClusterID(clusterID)
 }
 
@@ -110,8 +111,8 @@ func (f *backupFixture) setClusterID(clusterID string) {
 func (f *backupFixture) expectInitState(pods int, initialized bool) {
 	f.t.Helper()
 	for i := 0; i < 4 && !f.cluster.Status.Initialized; i++ {
-		f.must(f.refreshWorkloads(f.t.Context()))
-		f.must(f.initializer().reconcile(f.t.Context()))
+		must.Succeed(f.t, f.refreshWorkloads(f.t.Context()))
+		must.Succeed(f.t, f.initializer().reconcile(f.t.Context()))
 	}
 	if len(f.observed.pods) != pods || f.cluster.Status.Initialized != initialized {
 		f.t.Fatalf("got %d pods and status %+v, want %d pods and initialized = %t", len(f.observed.pods), f.cluster.Status, pods, initialized)
@@ -136,7 +137,7 @@ func TestRestoreRestartsPodOnceAfterLoadingBackup(t *testing.T) {
 
 			f.startFirstPod("second", backupClusterID)
 			f.expectInitState(1, true)
-			f.must(f.refreshWorkloads(t.Context()))
+			must.Succeed(f.t, f.refreshWorkloads(t.Context()))
 			if wait := f.initPlanner().checkInterruptedRestore(false); wait != nil {
 				t.Errorf("the restored volume cannot be reused: %s", wait.message)
 			}

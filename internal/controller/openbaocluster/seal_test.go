@@ -20,6 +20,7 @@ import (
 	"github.com/baokms/baokms/internal/controller/openbaocluster/certs"
 	"github.com/baokms/baokms/internal/controller/openbaocluster/render"
 	"github.com/baokms/baokms/internal/controller/openbaocluster/snapshot"
+	"github.com/baokms/baokms/internal/testutil/must"
 )
 
 // sealFixture is a healthy single-voter cluster with the static key "old". Its Secret also has "new".
@@ -51,13 +52,6 @@ func newSealFixture(t *testing.T) *sealFixture {
 	return f
 }
 
-func (f *sealFixture) must(err error) {
-	f.t.Helper()
-	if err != nil {
-		f.t.Fatal(err)
-	}
-}
-
 func (f *sealFixture) setKeys(key, previous string) {
 	f.cluster.Spec.Seal.Static.Key, f.cluster.Spec.Seal.Static.PreviousKey = key, previous
 }
@@ -84,11 +78,11 @@ func (f *sealFixture) reconcileTwice() {
 	f.t.Helper()
 	for range 2 {
 		seal, err := newSealValidator(f.clusterScope, f.observed.workloadState).reconcile(f.t.Context())
-		f.must(err)
+		must.Succeed(f.t, err)
 		f.restartsBlocked = findRestartBlocker(f.cluster, f.tls, seal, f.now())
-		f.must(newDrillReconciler(f.clusterScope, f.connector(), f.observed, seal, rolloutState{}).reconcile(f.t.Context()))
+		must.Succeed(f.t, newDrillReconciler(f.clusterScope, f.connector(), f.observed, seal, rolloutState{}).reconcile(f.t.Context()))
 		if seal != nil {
-			f.must(newSealReconciler(f.clusterScope, f.tls, f.observed, *seal, f.rolledOut).reconcile(f.t.Context()))
+			must.Succeed(f.t, newSealReconciler(f.clusterScope, f.tls, f.observed, *seal, f.rolledOut).reconcile(f.t.Context()))
 		}
 	}
 }
@@ -106,7 +100,7 @@ func (f *sealFixture) expectSeal(status metav1.ConditionStatus, reason string, r
 func (f *sealFixture) expectRunningJobs(count int) []batchv1.Job {
 	f.t.Helper()
 	jobs := &batchv1.JobList{}
-	f.must(f.client.List(f.t.Context(), jobs))
+	must.Succeed(f.t, f.client.List(f.t.Context(), jobs))
 	running := slices.DeleteFunc(jobs.Items, func(job batchv1.Job) bool { return len(job.Status.Conditions) > 0 })
 	if len(running) != count {
 		f.t.Fatalf("got %d running Jobs, want %d", len(running), count)
@@ -119,7 +113,7 @@ func (f *sealFixture) finishOnlyJob(file, failure string) {
 	f.t.Helper()
 	job, outcome := f.expectRunningJobs(1)[0], batchv1.JobComplete
 	message, err := json.Marshal(snapshot.Report{Result: snapshot.Result{File: file}, Error: failure})
-	f.must(err)
+	must.Succeed(f.t, err)
 	statuses := []corev1.ContainerStatus{{
 		State: corev1.ContainerState{Terminated: &corev1.ContainerStateTerminated{Message: string(message)}},
 	}}
@@ -128,9 +122,9 @@ func (f *sealFixture) finishOnlyJob(file, failure string) {
 	if failure != "" {
 		outcome, pod.Status = batchv1.JobFailed, corev1.PodStatus{InitContainerStatuses: statuses}
 	}
-	f.must(f.client.Create(f.t.Context(), pod))
+	must.Succeed(f.t, f.client.Create(f.t.Context(), pod))
 	job.Status.Conditions = []batchv1.JobCondition{{Type: outcome, Status: corev1.ConditionTrue, LastTransitionTime: metav1.NewTime(f.now())}}
-	f.must(f.client.Status().Update(f.t.Context(), &job))
+	must.Succeed(f.t, f.client.Status().Update(f.t.Context(), &job))
 }
 
 func (f *sealFixture) finishSnapshot(file, sealKeyID string) {
@@ -172,7 +166,7 @@ func TestUnusableSealBlocksRestarts(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			f := newSealFixture(t)
 			test.change(f)
-			f.must(f.client.Update(t.Context(), f.secret))
+			must.Succeed(f.t, f.client.Update(t.Context(), f.secret))
 			f.expectSeal(metav1.ConditionFalse, test.reason, 0)
 			f.summarizeStatus(nil)
 			f.expectCondition(t, v1alpha1.ConditionDegraded, metav1.ConditionTrue, test.reason)
@@ -185,17 +179,17 @@ func TestUnusableSealBlocksRestarts(t *testing.T) {
 
 func TestOverwrittenSealKeyIsDetectedAfterStatusLoss(t *testing.T) {
 	f := newSealFixture(t)
-	f.must(f.client.Create(t.Context(), f.observed.voters))
+	must.Succeed(f.t, f.client.Create(t.Context(), f.observed.voters))
 	f.reconcileTwice()
-	f.must(f.client.Get(t.Context(), client.ObjectKeyFromObject(f.observed.voters), f.observed.voters))
+	must.Succeed(f.t, f.client.Get(t.Context(), client.ObjectKeyFromObject(f.observed.voters), f.observed.voters))
 
 	f.cluster.Status.Seal = nil
 	f.secret.Data["old"][0]++
-	f.must(f.client.Update(t.Context(), f.secret))
+	must.Succeed(f.t, f.client.Update(t.Context(), f.secret))
 	f.expectSeal(metav1.ConditionFalse, reasonSealKeyChanged, 0)
 
 	f.secret.Data["old"][0]--
-	f.must(f.client.Update(t.Context(), f.secret))
+	must.Succeed(f.t, f.client.Update(t.Context(), f.secret))
 	f.expectSeal(metav1.ConditionTrue, reasonSealValid, 0)
 }
 
@@ -352,7 +346,7 @@ func TestPrerequisitesAreRecheckedAfterInitialization(t *testing.T) {
 	f := newSealFixture(t)
 	expect := func(status metav1.ConditionStatus, reason string, details ...string) {
 		t.Helper()
-		f.must(f.prerequisites().reconcile(t.Context()))
+		must.Succeed(f.t, f.prerequisites().reconcile(t.Context()))
 		f.expectCondition(t, v1alpha1.ConditionPrerequisitesMet, status, reason, details...)
 	}
 	expect(metav1.ConditionTrue, reasonPrerequisitesMet)
@@ -360,9 +354,9 @@ func TestPrerequisitesAreRecheckedAfterInitialization(t *testing.T) {
 	// The issuer expires tomorrow. The unrelated CA in the bundle must not hide that.
 	unrelated := f.tls.data[certs.CA]
 	expiring, _, err := certs.EnsureCA(nil, certs.RotationRequest{}, time.Now().AddDate(0, 0, -3649))
-	f.must(err)
+	must.Succeed(f.t, err)
 	f.tls.data, err = certs.EnsureServing(nil, expiring, []string{"bao.keys.svc"}, time.Now())
-	f.must(err)
+	must.Succeed(f.t, err)
 	f.tls.data[certs.CA] = append(f.tls.data[certs.CA], unrelated...)
 	expect(metav1.ConditionFalse, reasonCAExpiring, certificateCA)
 

@@ -15,6 +15,7 @@ import (
 	"github.com/baokms/baokms/internal/provider/files"
 	"github.com/baokms/baokms/internal/provider/problem"
 	"github.com/baokms/baokms/internal/testutil/goldentest"
+	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/internal/testutil/prereq"
 )
 
@@ -110,13 +111,13 @@ func TestReadValidatesPathAndFileType(t *testing.T) {
 	good := writeTestFile(t, 0o600)
 	dir := t.TempDir()
 	inDir := func(name string) string { return filepath.Join(dir, name) }
-	must(t, os.Symlink(good, inDir("link")))
-	must(t, os.Symlink(inDir("nothing"), inDir("dangling")))
-	must(t, os.Symlink("..data/other", inDir("no-volume")))
-	must(t, unix.Mkfifo(inDir("fifo"), 0o600))
-	must(t, os.Mkdir(inDir("dir"), 0o700))
+	must.Succeed(t, os.Symlink(good, inDir("link")))
+	must.Succeed(t, os.Symlink(inDir("nothing"), inDir("dangling")))
+	must.Succeed(t, os.Symlink("..data/other", inDir("no-volume")))
+	must.Succeed(t, unix.Mkfifo(inDir("fifo"), 0o600))
+	must.Succeed(t, os.Mkdir(inDir("dir"), 0o700))
 	l, err := net.Listen("unix", inDir("socket"))
-	must(t, err)
+	must.Succeed(t, err)
 	defer l.Close()
 
 	cases := []struct{ name, path, golden string }{
@@ -148,47 +149,40 @@ func TestReadValidatesPathAndFileType(t *testing.T) {
 	})
 	t.Run("pod volume", func(t *testing.T) {
 		volume := t.TempDir()
-		must(t, os.Mkdir(volume+"/..2026", 0o755))
-		must(t, os.Link(good, volume+"/..2026/file"))
-		must(t, os.Symlink("..2026", volume+"/..data"))
-		must(t, os.Symlink("..data/file", volume+"/file"))
+		must.Succeed(t, os.Mkdir(volume+"/..2026", 0o755))
+		must.Succeed(t, os.Link(good, volume+"/..2026/file"))
+		must.Succeed(t, os.Symlink("..2026", volume+"/..data"))
+		must.Succeed(t, os.Symlink("..data/file", volume+"/file"))
 		b, err := files.Read(volume+"/file", privateRule)
 		if err != nil || string(b) != content {
 			t.Errorf("got %q, %v", b, err)
 		}
-		must(t, os.Chmod(good, 0o644))
+		must.Succeed(t, os.Chmod(good, 0o644))
 		b, err = files.Read(volume+"/file", privateRule)
 		assertReadError(t, b, err, volume+"/file", "0644", "chmod 0640")
-		must(t, os.Chmod(good, 0o600))
+		must.Succeed(t, os.Chmod(good, 0o600))
 	})
 	t.Run("rotated kubelet certificate", func(t *testing.T) {
 		pki := t.TempDir()
 		current, newest := pki+"/kubelet-client-current.pem", pki+"/kubelet-client-2026-12-23-17-00-00.pem"
-		must(t, os.Link(good, newest))
-		must(t, os.Symlink(newest, current))
+		must.Succeed(t, os.Link(good, newest))
+		must.Succeed(t, os.Symlink(newest, current))
 		if b, err := files.Read(current, privateRule); err != nil || string(b) != content {
 			t.Errorf("got %q, %v", b, err)
 		}
-		must(t, os.Remove(current))
-		must(t, os.Symlink(pki+"/other.pem", current))
+		must.Succeed(t, os.Remove(current))
+		must.Succeed(t, os.Symlink(pki+"/other.pem", current))
 		b, err := files.Read(current, privateRule)
 		assertReadError(t, b, err, current)
 		assertGoldenError(t, err, "file-symlink")
 	})
 	t.Run("symlinked parent directory", func(t *testing.T) {
-		must(t, os.Symlink(filepath.Dir(good), inDir("dirlink")))
+		must.Succeed(t, os.Symlink(filepath.Dir(good), inDir("dirlink")))
 		b, err := files.Read(inDir("dirlink")+"/file", privateRule)
 		if err != nil || string(b) != content {
 			t.Errorf("got %q, %v", b, err)
 		}
 	})
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }
 
 func TestReadAcceptsRootOwnedFile(t *testing.T) {
@@ -202,13 +196,13 @@ func TestReadAcceptsRootOwnedFile(t *testing.T) {
 func TestReadValidatesOwnerAsRoot(t *testing.T) {
 	prereq.RequireRoot(t, "changing a file's owner")
 	path := writeTestFile(t, 0o600)
-	must(t, os.Chown(path, 12345, 0))
+	must.Succeed(t, os.Chown(path, 12345, 0))
 	b, err := files.Read(path, privateRule)
 	assertReadError(t, b, err, path, "12345", "root")
 	if strings.Contains(err.Error(), "user 0") {
 		t.Errorf("error lists root twice, once by its ID: %v", err)
 	}
-	must(t, os.Chown(path, 0, 12345))
+	must.Succeed(t, os.Chown(path, 0, 12345))
 	if b, err := files.Read(path, privateRule); err != nil || string(b) != content {
 		t.Errorf("Read with a different group = %q, %v; want the file content", b, err)
 	}
@@ -231,7 +225,7 @@ func TestReadEnforcesSizeLimit(t *testing.T) {
 	b, err = files.Read("/proc/version", files.Rule{Description: "test file", Forbid: files.PublicReadOnly, MaxSize: 4})
 	assertReadError(t, b, err, "/proc/version", "4 bytes")
 
-	must(t, os.Truncate(path, 0))
+	must.Succeed(t, os.Truncate(path, 0))
 	if b, err := files.Read(path, privateRule); err != nil || len(b) != 0 {
 		t.Errorf("an empty file: %q, %v", b, err)
 	}
@@ -250,11 +244,11 @@ func TestReadReportsMissingFile(t *testing.T) {
 func TestReadDoesNotModifyFile(t *testing.T) {
 	path := writeTestFile(t, 0o640)
 	before, err := os.Lstat(path)
-	must(t, err)
+	must.Succeed(t, err)
 	_, err = files.Read(path, privateRule)
-	must(t, err)
+	must.Succeed(t, err)
 	after, err := os.Lstat(path)
-	must(t, err)
+	must.Succeed(t, err)
 	if before.Mode() != after.Mode() || !before.ModTime().Equal(after.ModTime()) || !os.SameFile(before, after) {
 		t.Errorf("before %v, after %v", before, after)
 	}
@@ -276,13 +270,13 @@ func TestReadAcceptsMountedSecretAsRoot(t *testing.T) {
 	if err := unix.Mount("secret", dir, "tmpfs", 0, ""); err != nil {
 		prereq.Missing(t, "cannot mount a tmpfs: %v; run with CAP_SYS_ADMIN", err)
 	}
-	t.Cleanup(func() { must(t, unix.Unmount(dir, unix.MNT_DETACH)) })
+	t.Cleanup(func() { must.Succeed(t, unix.Unmount(dir, unix.MNT_DETACH)) })
 	path := dir + "/secret-id"
-	must(t, os.WriteFile(path, []byte(content), 0o600))
-	must(t, os.Chmod(path, 0o644))
+	must.Succeed(t, os.WriteFile(path, []byte(content), 0o600))
+	must.Succeed(t, os.Chmod(path, 0o644))
 	b, err := files.Read(path, privateRule)
 	assertReadError(t, b, err, path, "0644", "chmod 0640")
-	must(t, unix.Mount("", dir, "", unix.MS_REMOUNT|unix.MS_RDONLY, ""))
+	must.Succeed(t, unix.Mount("", dir, "", unix.MS_REMOUNT|unix.MS_RDONLY, ""))
 	if b, err := files.Read(path, privateRule); err != nil || string(b) != content {
 		t.Errorf("got %q, %v", b, err)
 	}

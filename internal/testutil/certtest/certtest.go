@@ -14,10 +14,11 @@ import (
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/pem"
-	"fmt"
 	"math/big"
 	"net"
 	"time"
+
+	"github.com/baokms/baokms/internal/testutil/must"
 )
 
 const (
@@ -118,7 +119,7 @@ func (ca *CA) Pool() *x509.CertPool {
 }
 
 // NewKey returns a new ECDSA P-256 key.
-func NewKey() *ecdsa.PrivateKey { return must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader)) }
+func NewKey() *ecdsa.PrivateKey { return must.Value(ecdsa.GenerateKey(elliptic.P256(), rand.Reader)) }
 
 // EncodeCerts returns the certificates as a PEM bundle, in the given order.
 func EncodeCerts(certs ...*x509.Certificate) []byte {
@@ -131,11 +132,11 @@ func EncodeCerts(certs ...*x509.Certificate) []byte {
 
 // EncodeKey returns key in PKCS #8 PEM format.
 func EncodeKey(key crypto.PrivateKey) []byte {
-	return pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: must(x509.MarshalPKCS8PrivateKey(key))})
+	return pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: must.Value(x509.MarshalPKCS8PrivateKey(key))})
 }
 
 func newTemplate(commonName string, lifetime time.Duration) *x509.Certificate {
-	serial := must(rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 120)))
+	serial := must.Value(rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 120)))
 	template := &x509.Certificate{
 		SerialNumber: serial,
 		// OpenBao binds tokens to the subject key ID, which crypto/x509 generates only for CAs.
@@ -160,13 +161,6 @@ func signTemplate(template *x509.Certificate, key crypto.Signer, issuer KeyPair,
 			option(template)
 		}
 	}
-	der := must(x509.CreateCertificate(rand.Reader, template, issuer.Cert, key.Public(), issuer.Key))
-	return KeyPair{Cert: must(x509.ParseCertificate(der)), Key: key}
-}
-
-func must[T any](value T, err error) T {
-	if err != nil {
-		panic(fmt.Errorf("certtest: %w", err))
-	}
-	return value
+	der := must.Value(x509.CreateCertificate(rand.Reader, template, issuer.Cert, key.Public(), issuer.Key))
+	return KeyPair{Cert: must.Value(x509.ParseCertificate(der)), Key: key}
 }

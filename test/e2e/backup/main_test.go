@@ -11,18 +11,12 @@ import (
 	"testing"
 
 	"github.com/baokms/baokms/internal/controller/openbaocluster/snapshot"
+	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/test/framework"
 	"github.com/baokms/baokms/test/framework/testenv"
 )
 
 func TestMain(m *testing.M) { testenv.Main(m, 4) }
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
 
 // server is an OpenBao that the commands can log in to.
 type server struct {
@@ -33,8 +27,8 @@ type server struct {
 func startServer(t *testing.T, sealKeys ...string) server {
 	t.Helper()
 	bao, token := testenv.OpenBao(t, framework.OpenBaoOptions{NoAudit: true, SealKeys: sealKeys}), filepath.Join(t.TempDir(), "token")
-	must(t, bao.WriteJWT(token, nil))
-	must(t, bao.WritePolicy(t.Context(), framework.PolicyName, `
+	must.Succeed(t, bao.WriteJWT(token, nil))
+	must.Succeed(t, bao.WritePolicy(t.Context(), framework.PolicyName, `
 		path "sys/storage/raft/snapshot" { capabilities = ["read", "update"] }
 		path "+/keys/+" { capabilities = ["read"] }`))
 	return server{bao, []string{

@@ -8,19 +8,20 @@ import (
 	"testing"
 
 	"github.com/baokms/baokms/internal/controller/openbaocluster/snapshot"
+	"github.com/baokms/baokms/internal/testutil/must"
 )
 
 // restoreFrom restores the only backup of a store and restarts the server, as the controller does.
 func (s server) restoreFrom(t *testing.T, source store, backup snapshot.Report) {
 	t.Helper()
 	source.expectSuccess(t, append([]string{"restore", "--openbao-cluster-id", path.Dir(backup.File)}, s.flags...)...)
-	must(t, s.Restart(t.Context()))
+	must.Succeed(t, s.Restart(t.Context()))
 }
 
 func TestBackupFromSealRotationNeedsBothKeys(t *testing.T) {
 	t.Parallel()
 	s, bao := newDirectoryStore(t), startServer(t, "old")
-	must(t, bao.RestartWithSealKeys(t.Context(), "new", "old"))
+	must.Succeed(t, bao.RestartWithSealKeys(t.Context(), "new", "old"))
 	backup := s.expectSuccess(t, bao.snapshotArgs()...)
 	if backup.SealKeyID != "old" || backup.AdditionalSealKeyID != "new" {
 		t.Errorf("report = %+v, want the seal keys old and new", backup)
@@ -34,10 +35,10 @@ func TestBackupFromSealRotationNeedsBothKeys(t *testing.T) {
 	s.expectError(t, snapshot.ErrSealKeyMissing, "check-backups", clusterID, "--seal-key-id=old")
 	s.expectError(t, snapshot.ErrSealKeyMissing, "check-backups", clusterID, "--seal-key-id=new")
 	s.expectSuccess(t, "check-backups", clusterID, "--seal-key-id=new", "--seal-key-id=old")
-	must(t, target.RestartWithSealKeys(t.Context(), "new", "old"))
+	must.Succeed(t, target.RestartWithSealKeys(t.Context(), "new", "old"))
 	target.restoreFrom(t, s, backup)
 
-	must(t, bao.Root().Do(t.Context(), http.MethodPost, "sys/rotate/root", nil, nil))
+	must.Succeed(t, bao.Root().Do(t.Context(), http.MethodPost, "sys/rotate/root", nil, nil))
 	s.expectSuccess(t, bao.snapshotArgs()...)
 	s.expectSuccess(t, "check-backups", clusterID, "--seal-key-id=new")
 }
@@ -54,7 +55,7 @@ func TestRehearsalDoesNotSupersedeProductionBackup(t *testing.T) {
 	s.expectSuccess(t, check...)
 
 	_, err := production.Rotate(t.Context(), production.Key())
-	must(t, err)
+	must.Succeed(t, err)
 	rotated := s.expectSuccess(t, production.snapshotArgs("--owner=production")...)
 	s.expectSuccess(t, check...)
 	stale := s.expectSuccess(t, copyArgs...)

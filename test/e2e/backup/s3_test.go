@@ -17,6 +17,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"github.com/baokms/baokms/internal/controller/openbaocluster/snapshot"
+	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/internal/testutil/poll"
 	"github.com/baokms/baokms/test/framework"
 	"github.com/baokms/baokms/test/framework/testenv"
@@ -42,7 +43,7 @@ func startSeaweedFS(t *testing.T) *seaweedFS {
 	t.Helper()
 	binary, dir, ca := testenv.SeaweedFSBinary(t), testenv.Dir(t), testenv.CA(t)
 	files, err := ca.Issue("s3", framework.CertRequest{CommonName: "s3", Hosts: []string{"127.0.0.1"}})
-	must(t, err)
+	must.Succeed(t, err)
 	args := []string{
 		"-logtostderr", "server", "-dir=" + dir, "-ip=127.0.0.1", "-ip.bind=127.0.0.1",
 		"-master.raftHashicorp", "-master.electionTimeout=1s", "-master.volumeSizeLimitMB=16",
@@ -58,7 +59,7 @@ func startSeaweedFS(t *testing.T) *seaweedFS {
 		}
 	}
 	process, err := framework.Run(credentialsEnv, binary, args...)
-	must(t, err)
+	must.Succeed(t, err)
 	t.Cleanup(func() {
 		process.Kill()                         // A graceful shutdown takes many seconds.
 		for _, component := range components { // The location of these sockets is not configurable.
@@ -74,7 +75,7 @@ func startSeaweedFS(t *testing.T) *seaweedFS {
 		Creds: credentials.NewStaticV4(accessKey, secretKey, ""), Secure: true, MaxRetries: 1,
 		Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: ca.Pool()}},
 	})
-	must(t, err)
+	must.Succeed(t, err)
 	poll.UntilSuccess(t, "the bucket to accept writes", func() error {
 		_ = s.client.MakeBucket(t.Context(), bucket, minio.MakeBucketOptions{}) // An earlier attempt may have created it.
 		return s.put(t, "probe", "data")
@@ -95,12 +96,12 @@ func (s *seaweedFS) newStore(*testing.T) store {
 		listFiles: func(t *testing.T) []string {
 			var names []string
 			for object := range s.client.ListObjectsIter(t.Context(), bucket, minio.ListObjectsOptions{Prefix: prefix, Recursive: true}) {
-				must(t, object.Err)
+				must.Succeed(t, object.Err)
 				names = append(names, strings.TrimPrefix(object.Key, prefix+"/"))
 			}
 			return names
 		},
-		writeFile: func(t *testing.T, name, content string) { must(t, s.put(t, prefix+"/"+name, content)) },
+		writeFile: func(t *testing.T, name, content string) { must.Succeed(t, s.put(t, prefix+"/"+name, content)) },
 	}
 }
 
@@ -109,7 +110,7 @@ func (s *seaweedFS) exceedQuota(t *testing.T) {
 	t.Helper()
 	data := make([]byte, 3<<20)
 	rand.Read(data)
-	must(t, s.put(t, "filler", string(data)))
+	must.Succeed(t, s.put(t, "filler", string(data)))
 	poll.UntilSuccess(t, "the quota to be enforced", func() error {
 		shell := exec.CommandContext(t.Context(), testenv.SeaweedFSBinary(t), "-logtostderr", "shell", "-master="+s.master)
 		shell.Env = []string{"TMPDIR=" + t.TempDir()}
@@ -170,8 +171,8 @@ func TestS3WorkloadIdentity(t *testing.T) {
 	t.Cleanup(agent.Close)
 	s.env = []string{"AWS_CONTAINER_CREDENTIALS_FULL_URI=" + agent.URL, "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE=" + tokenFile}
 
-	must(t, os.WriteFile(tokenFile, []byte("valid"), 0o600))
+	must.Succeed(t, os.WriteFile(tokenFile, []byte("valid"), 0o600))
 	s.expectSuccess(t, "check-backups")
-	must(t, os.WriteFile(tokenFile, []byte("expired"), 0o600))
+	must.Succeed(t, os.WriteFile(tokenFile, []byte("expired"), 0o600))
 	s.expectError(t, snapshot.ErrStoreUnavailable, "check-backups")
 }

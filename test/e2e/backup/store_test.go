@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/baokms/baokms/internal/controller/openbaocluster/snapshot"
+	"github.com/baokms/baokms/internal/testutil/must"
 )
 
 func TestDirectoryStore(t *testing.T) {
@@ -20,16 +21,16 @@ func TestDirectoryStore(t *testing.T) {
 
 func newDirectoryStore(t *testing.T) store {
 	dir := t.TempDir()
-	must(t, os.Mkdir(filepath.Join(dir, "lost+found"), 0))
+	must.Succeed(t, os.Mkdir(filepath.Join(dir, "lost+found"), 0))
 	return store{
 		flags: []string{"--store-dir", dir},
 		listFiles: func(t *testing.T) []string {
 			names, err := fs.Glob(os.DirFS(dir), "*/*")
-			must(t, err)
+			must.Succeed(t, err)
 			return names
 		},
 		writeFile: func(t *testing.T, name, content string) {
-			must(t, os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600))
+			must.Succeed(t, os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600))
 		},
 	}
 }
@@ -76,10 +77,10 @@ func testStore(t *testing.T, newStore func(*testing.T) store) {
 	})
 	t.Run("the last backup of a deleted key is retained", func(t *testing.T) {
 		s, args := newStore(t), bao.snapshotArgs("--transit-key-path", bao.Mount()+"/keys/deleted", "--transit-key-path=unmounted/keys/a")
-		must(t, bao.CreateKey(t.Context(), "deleted", nil))
+		must.Succeed(t, bao.CreateKey(t.Context(), "deleted", nil))
 		s.expectSuccess(t, args...)
 		lastCopy := s.expectSuccess(t, args...)
-		must(t, bao.DeleteKey(t.Context(), "deleted"))
+		must.Succeed(t, bao.DeleteKey(t.Context(), "deleted"))
 		s.expectSuccess(t, args...)
 		s.expectSnapshots(t, lastCopy, s.expectSuccess(t, args...))
 	})
@@ -109,13 +110,13 @@ func testStore(t *testing.T, newStore func(*testing.T) store) {
 		if report := s.run(t, append([]string{"restore", clusterID}, other.flags...)...); !strings.Contains(report.Error, "400") {
 			t.Errorf("report = %+v, want OpenBao to reject the snapshot with status 400", report)
 		}
-		must(t, other.Root().Do(t.Context(), http.MethodGet, "sys/mounts", nil, nil))
+		must.Succeed(t, other.Root().Do(t.Context(), http.MethodGet, "sys/mounts", nil, nil))
 	})
 	t.Run("a repeated restore keeps newer data", func(t *testing.T) {
 		s := newStore(t)
 		clusterID := "--openbao-cluster-id=" + path.Dir(s.expectSuccess(t, bao.snapshotArgs()...).File)
-		must(t, bao.CreateKey(t.Context(), "newer", nil))
+		must.Succeed(t, bao.CreateKey(t.Context(), "newer", nil))
 		s.expectSuccess(t, append([]string{"restore", clusterID}, bao.flags...)...)
-		must(t, bao.Root().Do(t.Context(), http.MethodGet, bao.Mount()+"/keys/newer", nil, nil))
+		must.Succeed(t, bao.Root().Do(t.Context(), http.MethodGet, bao.Mount()+"/keys/newer", nil, nil))
 	})
 }

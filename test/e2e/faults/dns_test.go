@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"golang.org/x/net/dns/dnsmessage"
+
+	"github.com/baokms/baokms/internal/testutil/must"
 )
 
 const nameServerIP = "127.0.0.1"
@@ -23,7 +25,7 @@ type nameServer struct {
 
 func startNameServer(t *testing.T) *nameServer {
 	conn, err := net.ListenPacket("udp", nameServerIP+":53")
-	must(t, err)
+	must.Succeed(t, err)
 	t.Cleanup(func() { conn.Close() })
 	s := &nameServer{conn: conn}
 	go s.serve() // returns when conn is closed

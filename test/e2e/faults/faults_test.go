@@ -7,17 +7,15 @@ import (
 	"testing"
 	"time"
 
+	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/internal/testutil/prereq"
 	"github.com/baokms/baokms/test/framework"
-	"github.com/baokms/baokms/test/framework/kmstest"
 )
 
 var (
 	seedFlag = flag.String("seed", "1", `seed of the fault schedule: a number or "random"`)
 	duration = flag.Duration("duration", 0, "start further cycles of faults until this time has passed")
 )
-
-var must = kmstest.Must
 
 // fixture contains the servers and providers under test.
 type fixture struct {
@@ -70,7 +68,7 @@ func chooseSeed(t *testing.T) uint64 {
 		return uint64(rand.Uint32())
 	}
 	seed, err := strconv.ParseUint(*seedFlag, 10, 64)
-	must(t, err)
+	must.Succeed(t, err)
 	return seed
 }
 
@@ -78,7 +76,7 @@ func chooseSeed(t *testing.T) uint64 {
 func (f *fixture) runRound(steps []step) {
 	firstRecord := len(f.history.listRecords())
 	for _, p := range f.providers {
-		must(f.t, f.cluster.Nodes()[0].WriteJWT(p.Files.JWT, nil)) // a long run outlasts one JWT
+		must.Succeed(f.t, f.cluster.Nodes()[0].WriteJWT(p.Files.JWT, nil)) // a long run outlasts one JWT
 	}
 	for _, s := range steps {
 		f.logf("  %s", s.description)

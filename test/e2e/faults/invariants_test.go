@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/baokms/baokms/internal/provider/kms"
+	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/internal/testutil/poll"
 	"github.com/baokms/baokms/test/framework"
 	"github.com/baokms/baokms/test/framework/kmstest"
@@ -60,7 +61,7 @@ func (f *fixture) waitForLatestVersion() {
 func (f *fixture) verifyHistory(firstRecord int) {
 	files := testenv.ProviderFiles(f.t, f.waitForLeader(), framework.ProviderConfig{})
 	oracle, err := framework.StartProvider(f.t.Context(), framework.ProviderOptions{Files: files})
-	must(f.t, err)
+	must.Succeed(f.t, err)
 	defer oracle.Kill()
 	f.verifyCiphertexts(oracle, f.history.listRecords()[firstRecord:])
 	f.verifyKeyIDs(oracle)
@@ -71,7 +72,7 @@ func (f *fixture) verifyHistory(firstRecord int) {
 
 func (f *fixture) verifyCiphertexts(oracle *framework.Provider, records []record) {
 	client, err := kms.NewClient(oracle.Files.Socket)
-	must(f.t, err)
+	must.Succeed(f.t, err)
 	defer client.Close()
 	var lost []string
 	for _, r := range records {

@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/baokms/baokms/internal/testutil/must"
 )
 
 // namespaceEnv is set in the copy of the test process that runs in the new namespaces.
@@ -25,20 +27,20 @@ func rerunInNamespaces(t *testing.T) {
 	cmd.Env = append(os.Environ(), namespaceEnv+"=1", "NO_PROXY=*")
 	cmd.Stdout, cmd.Stderr = t.Output(), t.Output()
 	cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS | syscall.CLONE_NEWNET, Pdeathsig: syscall.SIGKILL}
-	must(t, cmd.Run())
+	must.Succeed(t, cmd.Run())
 }
 
 // configureNamespaces enables the loopback interface and directs DNS queries to nameServerIP.
 func configureNamespaces(t *testing.T) {
 	socket, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM, 0)
-	must(t, err)
+	must.Succeed(t, err)
 	defer unix.Close(socket)
 	loopback, err := unix.NewIfreq("lo")
-	must(t, err)
+	must.Succeed(t, err)
 	loopback.SetUint16(unix.IFF_UP)
-	must(t, unix.IoctlIfreq(socket, unix.SIOCSIFFLAGS, loopback))
+	must.Succeed(t, unix.IoctlIfreq(socket, unix.SIOCSIFFLAGS, loopback))
 
 	file := filepath.Join(t.TempDir(), "resolv.conf")
-	must(t, os.WriteFile(file, []byte("nameserver "+nameServerIP+"\n"), 0o644))
-	must(t, unix.Mount(file, "/etc/resolv.conf", "", unix.MS_BIND, ""))
+	must.Succeed(t, os.WriteFile(file, []byte("nameserver "+nameServerIP+"\n"), 0o644))
+	must.Succeed(t, unix.Mount(file, "/etc/resolv.conf", "", unix.MS_BIND, ""))
 }

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/test/framework"
 	"github.com/baokms/baokms/test/framework/testenv"
 )
@@ -55,7 +56,7 @@ func (f *fixture) startRoute(name string, server, foreign http.HandlerFunc) *rou
 	balancer, err := proxy.StartBalancer()
 	r.balancer = testenv.Balancer(f.t, balancer, err)
 	u, err := url.Parse(balancer.Address())
-	must(f.t, err)
+	must.Succeed(f.t, err)
 	testenv.ProxyAt(f.t, f.foreign.CA(), net.JoinHostPort(foreignIP.String(), u.Port()), foreign)
 	f.dns.register(name, r.resolve)
 	r.address = "https://" + net.JoinHostPort(name, u.Port())

@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/internal/testutil/poll"
 	"github.com/baokms/baokms/test/framework"
 	"github.com/baokms/baokms/test/framework/testenv"
@@ -34,15 +35,15 @@ func (f *fixture) startServers() {
 	f.cluster = testenv.OpenBaoCluster(f.t, framework.OpenBaoOptions{NoAudit: true})
 	own := f.cluster.Nodes()[0]
 	f.foreign = testenv.OpenBao(f.t, framework.OpenBaoOptions{CA: own.CA(), NoAudit: true})
-	must(f.t, f.foreign.TrustIssuers(f.t.Context(), own.Issuer()))
-	must(f.t, f.foreign.CreateKey(f.t.Context(), templateKey, map[string]any{"exportable": true, "allow_plaintext_backup": true}))
+	must.Succeed(f.t, f.foreign.TrustIssuers(f.t.Context(), own.Issuer()))
+	must.Succeed(f.t, f.foreign.CreateKey(f.t.Context(), templateKey, map[string]any{"exportable": true, "allow_plaintext_backup": true}))
 	f.latestVersion = 1
 	f.imitateKey()
 }
 
 func (f *fixture) waitForLeader() *framework.OpenBao {
 	leader, err := f.cluster.Leader(f.t.Context())
-	must(f.t, err)
+	must.Succeed(f.t, err)
 	return leader
 }
 
@@ -64,15 +65,15 @@ func (f *fixture) readFromLeader(path string, response any) {
 
 func (f *fixture) killServer(server *framework.OpenBao) {
 	server.Kill()
-	f.repairCluster = func() { must(f.t, server.Restart(f.t.Context())) }
+	f.repairCluster = func() { must.Succeed(f.t, server.Restart(f.t.Context())) }
 }
 
 // freezeLeader cuts the leader off from its peers and clients. When it resumes, it briefly acts as
 // the leader with outdated data.
 func (f *fixture) freezeLeader() {
 	pid := f.waitForLeader().Pid()
-	must(f.t, syscall.Kill(pid, syscall.SIGSTOP))
-	resume := sync.OnceFunc(func() { must(f.t, syscall.Kill(pid, syscall.SIGCONT)) })
+	must.Succeed(f.t, syscall.Kill(pid, syscall.SIGSTOP))
+	resume := sync.OnceFunc(func() { must.Succeed(f.t, syscall.Kill(pid, syscall.SIGCONT)) })
 	f.t.Cleanup(resume)
 	f.repairCluster = resume
 }
@@ -80,7 +81,7 @@ func (f *fixture) freezeLeader() {
 func (f *fixture) removePeer() {
 	peer := f.findStandby()
 	poll.UntilSuccess(f.t, "the removal of a peer", func() error { return f.cluster.RemovePeer(f.t.Context(), peer) })
-	f.repairCluster = func() { must(f.t, f.cluster.RejoinPeer(f.t.Context(), peer)) }
+	f.repairCluster = func() { must.Succeed(f.t, f.cluster.RejoinPeer(f.t.Context(), peer)) }
 }
 
 func (f *fixture) revokeTokens() {
@@ -99,7 +100,7 @@ func (f *fixture) rotateKey() {
 	})
 	for range f.latestVersion - previous { // a failed attempt may also have created a version
 		_, err := f.foreign.Rotate(f.t.Context(), templateKey)
-		must(f.t, err)
+		must.Succeed(f.t, err)
 	}
 	f.imitateKey()
 }
@@ -115,9 +116,9 @@ func (f *fixture) imitateKey() {
 
 	ctx, client := f.t.Context(), f.foreign.Root()
 	var response struct{ Data struct{ Backup []byte } }
-	must(f.t, client.Do(ctx, http.MethodGet, mount+"/backup/"+templateKey, nil, &response))
+	must.Succeed(f.t, client.Do(ctx, http.MethodGet, mount+"/backup/"+templateKey, nil, &response))
 	var backup map[string]map[string]any
-	must(f.t, json.Unmarshal(response.Data.Backup, &backup))
+	must.Succeed(f.t, json.Unmarshal(response.Data.Backup, &backup))
 	policy := backup["policy"]
 	policy["exportable"], policy["allow_plaintext_backup"] = false, false
 	for version, entry := range policy["keys"].(map[string]any) {
@@ -125,10 +126,10 @@ func (f *fixture) imitateKey() {
 		maps.Copy(entry.(map[string]any), map[string]any{"creation_time": created, "time": time.Unix(created, 0)})
 	}
 	edited, err := json.Marshal(backup)
-	must(f.t, err)
-	must(f.t, client.Do(ctx, http.MethodPost, mount+"/restore/"+key, map[string]any{"backup": edited, "force": true}, nil))
+	must.Succeed(f.t, err)
+	must.Succeed(f.t, client.Do(ctx, http.MethodPost, mount+"/restore/"+key, map[string]any{"backup": edited, "force": true}, nil))
 
-	must(f.t, client.Do(ctx, http.MethodGet, mount+"/keys/"+key, nil, &imitation))
+	must.Succeed(f.t, client.Do(ctx, http.MethodGet, mount+"/keys/"+key, nil, &imitation))
 	if !maps.Equal(imitation.Data.Keys, own.Data.Keys) {
 		f.t.Fatalf("the foreign key has creation times %v, want %v", imitation.Data.Keys, own.Data.Keys)
 	}

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync/atomic"
 
+	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/test/framework"
 	"github.com/baokms/baokms/test/framework/testenv"
 )
@@ -88,17 +89,17 @@ func (p *provider) newForeignHandler(foreign *framework.OpenBao) http.HandlerFun
 func (f *fixture) restartProvider(p *provider, fault processFault, graceful bool) {
 	f.requireRunning(p)
 	if graceful {
-		must(f.t, p.Stop())
+		must.Succeed(f.t, p.Stop())
 	} else {
 		p.Kill()
 	}
 	if fault == restartStateless {
 		dir := filepath.Dir(p.Files.State)
-		must(f.t, os.RemoveAll(dir))
-		must(f.t, os.Mkdir(dir, 0o700))
+		must.Succeed(f.t, os.RemoveAll(dir))
+		must.Succeed(f.t, os.Mkdir(dir, 0o700))
 		p.stateLosses.Add(1)
 	}
-	must(f.t, p.Start(f.t.Context()))
+	must.Succeed(f.t, p.Start(f.t.Context()))
 }
 
 func (f *fixture) requireRunning(p *provider) {

@@ -19,6 +19,7 @@ import (
 	"github.com/baokms/baokms/internal/cli"
 	"github.com/baokms/baokms/internal/evidence"
 	"github.com/baokms/baokms/internal/testutil/doctest"
+	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/internal/testutil/poll"
 	"github.com/baokms/baokms/internal/testutil/prereq"
 	"github.com/baokms/baokms/test/framework"
@@ -44,7 +45,7 @@ type cluster struct {
 func newCluster(t *testing.T, db *database) *cluster {
 	provider := testenv.Provider(t, kmstest.StartOpenBao(t), framework.ProviderConfig{})
 	path := filepath.Join(t.TempDir(), "encryption.yaml")
-	must(t, framework.EncryptSecrets(framework.KMS(framework.ProviderName, provider.Files.Socket), framework.Identity()).Write(path))
+	must.Succeed(t, framework.EncryptSecrets(framework.KMS(framework.ProviderName, provider.Files.Socket), framework.Identity()).Write(path))
 	return &cluster{t: t, db: db, encryptionConfig: path}
 }
 
@@ -84,7 +85,7 @@ func (c *cluster) createPlaintextSecrets() {
 	defer apiServer.Kill()
 	for i := range secretCount {
 		_, err := testenv.Client(c.t, apiServer).CoreV1().Secrets("default").Create(c.t.Context(), newSecret(i), metav1.CreateOptions{})
-		must(c.t, err)
+		must.Succeed(c.t, err)
 	}
 }
 
@@ -95,14 +96,14 @@ func (c *cluster) encryptSecrets() {
 	kmstest.StartRewrite(c.t, kubectl, "secrets").AssertExit(c.t, cli.ExitOK)
 	// Another write lets compaction move past the last Secret.
 	_, err := kubectl.Run(c.t.Context(), "create", "configmap", "later")
-	must(c.t, err)
+	must.Succeed(c.t, err)
 }
 
 func (c *cluster) assertSecretsReadable(apiServer *framework.APIServer) {
 	for i := range secretCount {
 		want := newSecret(i)
 		got, err := testenv.Client(c.t, apiServer).CoreV1().Secrets("default").Get(c.t.Context(), want.Name, metav1.GetOptions{})
-		must(c.t, err)
+		must.Succeed(c.t, err)
 		if string(got.Data["value"]) != want.StringData["value"] {
 			c.t.Errorf("the value of %s has changed", want.Name)
 		}
@@ -111,7 +112,7 @@ func (c *cluster) assertSecretsReadable(apiServer *framework.APIServer) {
 
 // compact restarts kine with frequent compaction and waits until it has passed all Secrets.
 func (c *cluster) compact() {
-	must(c.t, c.kine.Stop())
+	must.Succeed(c.t, c.kine.Stop())
 	c.startKine("--compact-interval=200ms", "--compact-min-retain=0")
 	const query = `SELECT count(*) FROM kine WHERE name LIKE '/registry/secrets/%'
 		AND id >= (SELECT max(prev_revision) FROM kine WHERE name = 'compact_rev_key');`
@@ -141,7 +142,7 @@ func (c *cluster) scan(wantCode int, args ...string) evidence.Evidence {
 	c.t.Helper()
 	stdout, _ := c.runEvidence(wantCode, args...)
 	var result evidence.Evidence
-	must(c.t, json.Unmarshal([]byte(stdout), &result))
+	must.Succeed(c.t, json.Unmarshal([]byte(stdout), &result))
 	return result
 }
 
@@ -172,7 +173,7 @@ func findMarker(t *testing.T, pattern string) []string {
 	return slices.DeleteFunc(files, func(path string) bool {
 		content, err := os.ReadFile(path)
 		if !os.IsNotExist(err) { // a running server removes temporary files
-			must(t, err)
+			must.Succeed(t, err)
 		}
 		return !strings.Contains(string(content), marker)
 	})

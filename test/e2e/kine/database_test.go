@@ -14,6 +14,7 @@ import (
 
 	"github.com/onsi/gomega"
 
+	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/internal/testutil/poll"
 	"github.com/baokms/baokms/internal/testutil/prereq"
 	"github.com/baokms/baokms/test/framework"
@@ -60,7 +61,7 @@ func startPostgreSQL(t *testing.T) *database {
 	host, port, _ := net.SplitHostPort(address)
 	ca, cert := issueServerCert(t, dir)
 	data, tools, passwordFile := filepath.Join(dir, "data"), filepath.Join(dir, "tools"), filepath.Join(dir, "password")
-	must(t, os.WriteFile(passwordFile, []byte(password), 0o600))
+	must.Succeed(t, os.WriteFile(passwordFile, []byte(password), 0o600))
 
 	// PostgreSQL refuses to run as root, and another user may be unable to read the repository.
 	mustRun(t, "", "cp", "-R", findTools(t, "postgresql"), tools)
@@ -94,8 +95,8 @@ func startPostgreSQL(t *testing.T) *database {
 		ca:              ca,
 		createReaderSQL: "CREATE USER reader PASSWORD '" + password + "'; GRANT SELECT ON kine TO reader;",
 		makeReadOnly: func() {
-			must(t, server.Stop())
-			must(t, os.WriteFile(filepath.Join(data, "standby.signal"), nil, 0o644))
+			must.Succeed(t, server.Stop())
+			must.Succeed(t, os.WriteFile(filepath.Join(data, "standby.signal"), nil, 0o644))
 			startServer(t, serverCommand...)
 			waitForSQL(t, client("postgres"))
 		},
@@ -148,9 +149,9 @@ func waitForSQL(t *testing.T, client []string) {
 
 func issueServerCert(t *testing.T, dir string) (*framework.CA, framework.CertFiles) {
 	ca, err := framework.NewCA(dir)
-	must(t, err)
+	must.Succeed(t, err)
 	cert, err := ca.Issue("server", framework.CertRequest{CommonName: "server", Hosts: []string{"127.0.0.1"}})
-	must(t, err)
+	must.Succeed(t, err)
 	return ca, cert
 }
 
@@ -194,6 +195,6 @@ func run(t *testing.T, input string, command ...string) (string, error) {
 func mustRun(t *testing.T, input string, command ...string) string {
 	t.Helper()
 	output, err := run(t, input, command...)
-	must(t, err)
+	must.Succeed(t, err)
 	return output
 }

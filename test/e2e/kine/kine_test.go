@@ -10,13 +10,11 @@ import (
 
 	"github.com/baokms/baokms/internal/cli"
 	"github.com/baokms/baokms/internal/evidence"
-	"github.com/baokms/baokms/test/framework/kmstest"
+	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/test/framework/testenv"
 )
 
 func TestMain(m *testing.M) { testenv.Main(m, 3) }
-
-var must = kmstest.Must
 
 func TestSQLite(t *testing.T) {
 	t.Parallel()
@@ -31,11 +29,11 @@ func TestSQLite(t *testing.T) {
 	c.scan(cli.ExitOK, backup)
 
 	symlink, hardLink := filepath.Join(t.TempDir(), "symlink"), filepath.Join(t.TempDir(), "hard-link")
-	must(t, os.Symlink(c.db.source, symlink))
+	must.Succeed(t, os.Symlink(c.db.source, symlink))
 	c.scan(cli.ExitOK, symlink, "--ignore=fragments")
 	// Like a mount of the single file, a hard link is in use but has no -wal file next to it.
 	c.db.runSQL(t, "PRAGMA wal_checkpoint(TRUNCATE);") // a partial checkpoint would leave the file inconsistent
-	must(t, os.Link(c.db.source, hardLink))
+	must.Succeed(t, os.Link(c.db.source, hardLink))
 	c.assertIncomplete(hardLink, "-wal")
 
 	if _, stderr := c.runEvidence(cli.ExitRuntime, "http://"+c.kineAddress); !strings.Contains(stderr, "kine's database") {
@@ -52,7 +50,7 @@ func TestPostgreSQL(t *testing.T) {
 	c.db.runSQL(t, "ALTER TABLE kine ENABLE ROW LEVEL SECURITY; CREATE POLICY partial ON kine USING (id % 2 = 0);")
 	c.assertIncomplete(strings.Replace(c.db.source, "kine:", "reader:", 1), "row-level security")
 
-	must(t, c.kine.Stop())
+	must.Succeed(t, c.kine.Stop())
 	c.db.makeReadOnly()
 	c.assertIncomplete(c.db.source, "replica")
 }
@@ -81,7 +79,7 @@ func testEncryptionAndCleanup(t *testing.T, c *cluster, rebuildBlock string) {
 	c.compact()
 	c.assertPlaintext(secretCounts{encrypted: secretCount, previous: secretCount})
 
-	must(t, c.kine.Stop())
+	must.Succeed(t, c.kine.Stop())
 	c.db.runSQL(t, readDocumentedSQL(t, "kine-clear", rebuildBlock))
 	c.db.runSQL(t, c.db.flushSQL)
 	if files := findMarker(t, c.db.files); len(files) > 0 {
@@ -99,7 +97,7 @@ func testEncryptionAndCleanup(t *testing.T, c *cluster, rebuildBlock string) {
 func testServerAccess(t *testing.T, c *cluster) {
 	c.db.runSQL(t, c.db.createReaderSQL)
 	passwordFile := filepath.Join(t.TempDir(), "password")
-	must(t, os.WriteFile(passwordFile, []byte(password+"\n"), 0o600))
+	must.Succeed(t, os.WriteFile(passwordFile, []byte(password+"\n"), 0o600))
 	login := []string{c.db.address, "--datastore-user=reader", "--password-file", passwordFile}
 	assertSecretCounts(t, c.scan(cli.ExitOK, append(login, "--cacert", c.db.ca.CertFile())...), secretCounts{encrypted: secretCount})
 

@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/grpc/codes"
 
+	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/internal/testutil/poll"
 	"github.com/baokms/baokms/test/framework"
 	"github.com/baokms/baokms/test/framework/testenv"
@@ -32,7 +33,7 @@ func TestJWTExpires(t *testing.T) {
 	// 1.5 seconds.
 	written := f.startPhase("about to expire")
 	expiry := time.Now().Add(6 * time.Second).Truncate(time.Second)
-	f.must(f.openbao.WriteJWT(f.provider.Files.JWT, map[string]any{"exp": expiry.Unix()}))
+	must.Succeed(f.t, f.openbao.WriteJWT(f.provider.Files.JWT, map[string]any{"exp": expiry.Unix()}))
 	// The margin lets an in-flight login finish. The last token remains valid for over a second.
 	f.runLoadFor(time.Until(expiry) + 300*time.Millisecond)
 	if s := f.requestsSince(written); s.logins < 2 {
@@ -45,7 +46,7 @@ func TestJWTExpires(t *testing.T) {
 	f.assertAtMost("logins with an expired JWT", f.requestsSince(expired).logins, 0)
 
 	replaced := f.startPhase("replaced", loginFailures()...)
-	f.must(f.openbao.WriteJWT(f.provider.Files.JWT, nil))
+	must.Succeed(f.t, f.openbao.WriteJWT(f.provider.Files.JWT, nil))
 	f.waitForRecovery(replaced.start)
 	f.stopAndVerify()
 }
@@ -60,7 +61,7 @@ func TestAuthMethodRecovery(t *testing.T) {
 			f = newFixture(t, options{role: shortTTL})
 			return f, func() error {
 				untrusted, err := framework.NewIssuer()
-				f.must(err)
+				must.Succeed(f.t, err)
 				jwt, err := untrusted.Mint(nil)
 				f.writeFile(f.provider.Files.JWT, []byte(jwt))
 				return err
@@ -78,8 +79,8 @@ func TestAuthMethodRecovery(t *testing.T) {
 				},
 				prepare: func(started *fixture) {
 					f = started
-					f.must(f.openbao.EnableAppRole(t.Context(), shortTTL))
-					f.must(write(0))
+					must.Succeed(f.t, f.openbao.EnableAppRole(t.Context(), shortTTL))
+					must.Succeed(f.t, write(0))
 				},
 			})
 			return f, func() error { return write(1) }, func() error { return write(0) }
@@ -99,15 +100,15 @@ func TestAuthMethodRecovery(t *testing.T) {
 			current := filepath.Join(dir, "kubelet-client-current.pem")
 			write := func(ca *framework.CA) error {
 				pair, err := ca.Issue("provider", clientCertRequest)
-				f.must(err)
+				must.Succeed(f.t, err)
 				certificate, err := os.ReadFile(pair.CertFile)
-				f.must(err)
+				must.Succeed(f.t, err)
 				key, err := os.ReadFile(pair.KeyFile)
-				f.must(err)
+				must.Succeed(f.t, err)
 				written++
 				next := filepath.Join(dir, fmt.Sprintf("kubelet-client-%d.pem", written))
 				f.writeFile(next, append(certificate, key...))
-				f.must(os.Symlink(next, current+".new"))
+				must.Succeed(f.t, os.Symlink(next, current+".new"))
 				return os.Rename(current+".new", current)
 			}
 			f = newFixture(t, options{
@@ -117,9 +118,9 @@ func TestAuthMethodRecovery(t *testing.T) {
 				},
 				prepare: func(started *fixture) {
 					f = started
-					f.must(f.openbao.EnableCertLogin(t.Context(), trusted))
-					f.must(f.openbao.UpdateCertRole(t.Context(), trusted, shortTTL))
-					f.must(write(trusted))
+					must.Succeed(f.t, f.openbao.EnableCertLogin(t.Context(), trusted))
+					must.Succeed(f.t, f.openbao.UpdateCertRole(t.Context(), trusted, shortTTL))
+					must.Succeed(f.t, write(trusted))
 				},
 			})
 			return f, func() error { return write(untrusted) }, func() error { return write(trusted) }
@@ -139,14 +140,14 @@ func TestAuthMethodRecovery(t *testing.T) {
 			f.waitForRecovery(revoked.start)
 
 			rejected := f.startPhase("rejected", loginFailures()...)
-			f.must(invalidate())
+			must.Succeed(f.t, invalidate())
 			f.waitForCode(rejected.start, encrypt, codes.Unauthenticated, codes.FailedPrecondition)
 			f.waitForCode(rejected.start, decrypt, codes.Unauthenticated)
 			f.runLoadFor(3 * time.Second)
 			f.assertAtMost("logins with a rejected credential", f.requestsSince(rejected).logins, maxFailedLogins(time.Since(rejected.start)))
 
 			replaced := f.startPhase("replaced", loginFailures()...)
-			f.must(replace())
+			must.Succeed(f.t, replace())
 			f.waitForRecovery(replaced.start)
 			f.stopAndVerify()
 		})

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/internal/testutil/poll"
 	"github.com/baokms/baokms/test/framework"
 	"github.com/baokms/baokms/test/framework/testenv"
@@ -27,8 +28,8 @@ func newCertFixture(t *testing.T, role, fields map[string]any) (f *fixture, clie
 		"auth.cert.certificateFile": files.CertFile, "auth.cert.keyFile": files.KeyFile, "auth.cert.minRemainingTtl": "1m",
 	}
 	f = newFixture(t, options{fields: withDefaults(fields, all), prepare: func(f *fixture) {
-		f.must(f.openbao.EnableCertLogin(t.Context(), clientCA))
-		f.must(f.openbao.UpdateCertRole(t.Context(), clientCA, role))
+		must.Succeed(f.t, f.openbao.EnableCertLogin(t.Context(), clientCA))
+		must.Succeed(f.t, f.openbao.UpdateCertRole(t.Context(), clientCA, role))
 	}})
 	return f, clientCA, files
 }
@@ -52,7 +53,7 @@ func TestCertificateReplaced(t *testing.T) {
 	}
 	replaced := f.startPhase("replaced")
 	_, err := clientCA.Issue("provider", clientCertRequest)
-	f.must(err)
+	must.Succeed(f.t, err)
 	// The first renewal is rejected, and the second one renews the new token.
 	waitForRenewals(replaced, 2)
 	f.assertAtMost("logins after the certificate was replaced", f.requestsSince(replaced).logins, 1)

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/baokms/baokms/internal/policy"
+	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/internal/testutil/poll"
 	"github.com/baokms/baokms/test/framework"
 )
@@ -23,9 +24,9 @@ type disruption struct {
 func listDisruptions() []disruption {
 	return []disruption{
 		{"encrypt denied", []allowedFailure{allow(encrypt, deniedCodes...)}, func(f *fixture, _ *framework.Balancer) {
-			f.must(f.waitForLeader().WritePolicy(f.t.Context(), framework.PolicyName, policyAllowing("decrypt", "keys", "config")))
+			must.Succeed(f.t, f.waitForLeader().WritePolicy(f.t.Context(), framework.PolicyName, policyAllowing("decrypt", "keys", "config")))
 			f.runLoadFor(2 * time.Second)
-			f.must(f.waitForLeader().WritePolicy(f.t.Context(), framework.PolicyName, policy.Render(framework.DefaultMount, framework.DefaultKey)))
+			must.Succeed(f.t, f.waitForLeader().WritePolicy(f.t.Context(), framework.PolicyName, policy.Render(framework.DefaultMount, framework.DefaultKey)))
 		}},
 		{"connections cut", outageFailures(), func(_ *fixture, b *framework.Balancer) { b.ResetConnections() }},
 		{"leader killed", failoverFailures(), func(f *fixture, _ *framework.Balancer) {
@@ -33,49 +34,49 @@ func listDisruptions() []disruption {
 			old.Kill()
 			f.waitForLeader()
 			f.startAndUnseal(old)
-			f.must(f.cluster.WaitStable(f.t.Context()))
+			must.Succeed(f.t, f.cluster.WaitStable(f.t.Context()))
 		}},
 		{"token revoked", nil, func(f *fixture, _ *framework.Balancer) {
 			_, err := f.waitForLeader().RevokeLogins(f.t.Context())
-			f.must(err)
+			must.Succeed(f.t, err)
 		}},
 		{"leader sealed", failoverFailures(), func(f *fixture, _ *framework.Balancer) {
 			old := f.waitForLeader()
-			f.must(old.Seal(f.t.Context()))
+			must.Succeed(f.t, old.Seal(f.t.Context()))
 			f.waitForLeader()
-			f.must(old.Unseal(f.t.Context()))
-			f.must(f.cluster.WaitStable(f.t.Context()))
+			must.Succeed(f.t, old.Unseal(f.t.Context()))
+			must.Succeed(f.t, f.cluster.WaitStable(f.t.Context()))
 		}},
 		{"rate limited", []allowedFailure{allow(encrypt, codes.ResourceExhausted, codes.FailedPrecondition), allow(decrypt, codes.ResourceExhausted)},
 			func(f *fixture, _ *framework.Balancer) {
-				f.must(f.waitForLeader().SetRateLimit(f.t.Context(), "disruptions", framework.DefaultMount, 5, time.Second))
+				must.Succeed(f.t, f.waitForLeader().SetRateLimit(f.t.Context(), "disruptions", framework.DefaultMount, 5, time.Second))
 				f.runLoadFor(2 * time.Second)
-				f.must(f.waitForLeader().RemoveRateLimit(f.t.Context(), "disruptions"))
+				must.Succeed(f.t, f.waitForLeader().RemoveRateLimit(f.t.Context(), "disruptions"))
 			}},
 		{"leader steps down", failoverFailures(), func(f *fixture, _ *framework.Balancer) {
-			f.must(f.waitForLeader().StepDown(f.t.Context()))
-			f.must(f.cluster.WaitStable(f.t.Context()))
+			must.Succeed(f.t, f.waitForLeader().StepDown(f.t.Context()))
+			must.Succeed(f.t, f.cluster.WaitStable(f.t.Context()))
 		}},
 		{"JWT expired", loginFailures(), func(f *fixture, _ *framework.Balancer) {
-			f.must(f.openbao.WriteJWT(f.provider.Files.JWT, map[string]any{"exp": time.Now().Add(-time.Hour).Unix()}))
+			must.Succeed(f.t, f.openbao.WriteJWT(f.provider.Files.JWT, map[string]any{"exp": time.Now().Add(-time.Hour).Unix()}))
 			_, err := f.waitForLeader().RevokeLogins(f.t.Context())
-			f.must(err)
+			must.Succeed(f.t, err)
 			f.runLoadFor(2 * time.Second)
-			f.must(f.openbao.WriteJWT(f.provider.Files.JWT, nil))
+			must.Succeed(f.t, f.openbao.WriteJWT(f.provider.Files.JWT, nil))
 		}},
 		{"leader frozen", failoverFailures(), func(f *fixture, _ *framework.Balancer) {
 			old := f.waitForLeader()
 			f.freezeServer(old)
 			poll.Until(f.t, "a new leader", func() bool { return f.waitForLeader() != old })
 			f.resumeAndRestart(old)
-			f.must(f.cluster.WaitStable(f.t.Context()))
+			must.Succeed(f.t, f.cluster.WaitStable(f.t.Context()))
 		}},
 		{"all servers restarted", failoverFailures(), func(f *fixture, _ *framework.Balancer) {
-			f.must(f.cluster.Stop())
+			must.Succeed(f.t, f.cluster.Stop())
 			for _, node := range f.cluster.Nodes() {
 				f.startAndUnseal(node)
 			}
-			f.must(f.cluster.WaitStable(f.t.Context()))
+			must.Succeed(f.t, f.cluster.WaitStable(f.t.Context()))
 		}},
 	}
 }
@@ -83,8 +84,8 @@ func listDisruptions() []disruption {
 // startAndUnseal restarts a stopped cluster member.
 func (f *fixture) startAndUnseal(node *framework.OpenBao) {
 	f.t.Helper()
-	f.must(node.StartSealed(f.t.Context()))
-	f.must(node.Unseal(f.t.Context()))
+	must.Succeed(f.t, node.StartSealed(f.t.Context()))
+	must.Succeed(f.t, node.Unseal(f.t.Context()))
 }
 
 // TestDisruptions applies each disruption to a load-balanced cluster under steady load. Afterward, the
@@ -99,7 +100,7 @@ func TestDisruptions(t *testing.T) {
 	f, balancer := newClusterFixture(t, options{fields: map[string]any{"openbao.timeout": "4s"}, pause: 100 * time.Millisecond})
 	f.runLoadFor(2 * time.Second)
 	before, err := readResourceUsage(t.Context(), f.provider)
-	f.must(err)
+	must.Succeed(f.t, err)
 	open := balancer.OpenConnections()
 	f.addNote("before: %v, %d connections to the cluster", before, open)
 

@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/grpc/codes"
 
+	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/internal/testutil/poll"
 	"github.com/baokms/baokms/test/framework"
 	"github.com/baokms/baokms/test/framework/testenv"
@@ -103,7 +104,7 @@ func withDefaults(fields, defaults map[string]any) map[string]any {
 func (f *fixture) start(o options) {
 	f.t.Helper()
 	if o.role != nil {
-		f.must(f.openbao.UpdateRole(f.t.Context(), o.role))
+		must.Succeed(f.t, f.openbao.UpdateRole(f.t.Context(), o.role))
 	}
 	if o.prepare != nil {
 		o.prepare(f)
@@ -124,17 +125,10 @@ func (f *fixture) start(o options) {
 	f.runLoadFor(time.Second)
 }
 
-func (f *fixture) must(err error) {
-	f.t.Helper()
-	if err != nil {
-		f.t.Fatal(err)
-	}
-}
-
 func (f *fixture) readRegistry() []byte {
 	f.t.Helper()
 	content, err := os.ReadFile(f.provider.Files.State)
-	f.must(err)
+	must.Succeed(f.t, err)
 	return content
 }
 
@@ -160,7 +154,7 @@ func (f *fixture) countElections() int {
 		return 0
 	}
 	n, err := f.cluster.Elections()
-	f.must(err)
+	must.Succeed(f.t, err)
 	return n
 }
 
@@ -241,6 +235,6 @@ func formatDuration(d time.Duration) string { return d.Round(time.Millisecond).S
 func (f *fixture) writeFile(file string, content []byte) {
 	f.t.Helper()
 	temporary := file + ".new"
-	f.must(os.WriteFile(temporary, content, 0o600))
-	f.must(os.Rename(temporary, file))
+	must.Succeed(f.t, os.WriteFile(temporary, content, 0o600))
+	must.Succeed(f.t, os.Rename(temporary, file))
 }

@@ -3,6 +3,7 @@ package resilience
 import (
 	"bytes"
 	"fmt"
+	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/internal/testutil/poll"
 	"os"
 	"slices"
@@ -30,7 +31,7 @@ func (f *fixture) stopAndVerify() {
 		f.t.Error("the provider restarted")
 	}
 	log, err := os.ReadFile(f.provider.Files.Log)
-	f.must(err)
+	must.Succeed(f.t, err)
 	if bytes.Contains(log, []byte("panic")) {
 		f.t.Error("the provider log contains a panic")
 	}

@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/grpc/codes"
 
+	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/internal/testutil/poll"
 	"github.com/baokms/baokms/test/framework/testenv"
 )
@@ -30,7 +31,7 @@ func TestStoppedAndRestarted(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, options{})
 	stopped := f.startPhase("stopped", outageFailures()...)
-	f.must(f.openbao.Stop())
+	must.Succeed(f.t, f.openbao.Stop())
 	// Start counting now, because the server may have responded while shutting down.
 	outageStart, sent := time.Now(), f.requestsSent()
 	f.waitForCode(stopped.start, decrypt, codes.Unavailable)
@@ -40,10 +41,10 @@ func TestStoppedAndRestarted(t *testing.T) {
 	}
 	f.assertAtMost("requests sent during the outage", f.requestsSent()-sent, maxOutageRequests(time.Since(outageStart)))
 	f.startPhase("restarted, sealed", outageFailures()...)
-	f.must(f.openbao.StartSealed(t.Context()))
+	must.Succeed(f.t, f.openbao.StartSealed(t.Context()))
 	f.runLoadFor(2 * time.Second)
 	f.startPhase("unsealed", outageFailures()...)
-	f.must(f.openbao.Unseal(t.Context()))
+	must.Succeed(f.t, f.openbao.Unseal(t.Context()))
 	f.waitForRecovery(time.Now())
 	f.assertAtMost("logins while the token is still valid", f.requestsSince(stopped).logins, 0)
 	f.stopAndVerify()
@@ -55,7 +56,7 @@ func TestOutageLongerThanTokenTTL(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, options{role: map[string]any{"token_ttl": "4s"}})
 	stopped := f.startPhase("stopped", outageFailures()...)
-	f.must(f.openbao.Stop())
+	must.Succeed(f.t, f.openbao.Stop())
 	f.runLoadFor(8 * time.Second)
 	var failedLogins int
 	poll.Until(t, "two failed logins", func() bool {
@@ -65,7 +66,7 @@ func TestOutageLongerThanTokenTTL(t *testing.T) {
 	})
 	f.assertAtMost("login attempts during the outage", failedLogins, maxFailedLogins(time.Since(stopped.start)))
 	restarted := f.startPhase("restarted", outageFailures()...)
-	f.must(f.openbao.Restart(t.Context()))
+	must.Succeed(f.t, f.openbao.Restart(t.Context()))
 	f.waitForRecovery(time.Now())
 	// After the first login, the provider logs in whenever half of the token's TTL has passed.
 	f.assertAtMost("logins after the restart", f.requestsSince(restarted).logins, 1+int(time.Since(restarted.start)/(2*time.Second)))
@@ -81,20 +82,20 @@ func TestFrozenServer(t *testing.T) {
 		deadlines: []time.Duration{1500 * time.Millisecond, 2 * time.Second},
 	})
 	before, err := readResourceUsage(t.Context(), f.provider)
-	f.must(err)
+	must.Succeed(f.t, err)
 	frozen := f.startPhase("frozen", outageFailures(codes.DeadlineExceeded)...)
-	f.must(f.openbao.Suspend())
+	must.Succeed(f.t, f.openbao.Suspend())
 	t.Cleanup(func() { _ = f.openbao.Resume() })
 	f.runLoadFor(10 * time.Second)
 	f.waitForInFlightAtMost(callerCount)
 	during, err := readResourceUsage(t.Context(), f.provider)
-	f.must(err)
+	must.Succeed(f.t, err)
 	f.addNote("before: %v; after 10 s: %v", before, during)
 	// A trial request closes its connection when it times out, so sockets must not accumulate.
 	f.assertAtMost("sockets after 10 s", during.sockets, before.sockets+8)
 	f.assertAtMost("requests sent while frozen", f.requestsSent()-frozen.sent, maxOutageRequests(time.Since(frozen.start)))
 	resumed := f.startPhase("resumed", outageFailures(codes.DeadlineExceeded)...)
-	f.must(f.openbao.Resume())
+	must.Succeed(f.t, f.openbao.Resume())
 	f.waitForRecovery(resumed.start)
 	f.stopAndVerify()
 }
@@ -107,10 +108,10 @@ func TestServerCAChange(t *testing.T) {
 	old, caFile := f.openbao.CA(), f.openbao.CAFile()
 	f.startPhase("untrusted CA", outageFailures()...)
 	newCA := testenv.CA(t)
-	f.must(f.openbao.Stop())
+	must.Succeed(f.t, f.openbao.Stop())
 	// Start counting now, because the server may have responded while shutting down.
 	outageStart, sent := time.Now(), f.requestsSent()
-	f.must(f.openbao.RestartWithCA(t.Context(), newCA))
+	must.Succeed(f.t, f.openbao.RestartWithCA(t.Context(), newCA))
 	poll.Until(t, "three failed TLS handshakes", func() bool {
 		return f.metrics().sum("openbao_kms_openbao_requests_total", `status="openbao_tls_failed"`) >= 3
 	})
@@ -131,7 +132,7 @@ func TestServerCAChange(t *testing.T) {
 
 	// With both CAs trusted, rolling back the server certificate needs no change to the provider.
 	f.startPhase("original CA restored", outageFailures()...)
-	f.must(f.openbao.RestartWithCA(t.Context(), old))
+	must.Succeed(f.t, f.openbao.RestartWithCA(t.Context(), old))
 	f.waitForRecovery(time.Now())
 	f.stopAndVerify()
 }
@@ -139,6 +140,6 @@ func TestServerCAChange(t *testing.T) {
 func readFile(f *fixture, name string) []byte {
 	f.t.Helper()
 	content, err := os.ReadFile(name)
-	f.must(err)
+	must.Succeed(f.t, err)
 	return content
 }

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/baokms/baokms/internal/policy"
+	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/internal/testutil/poll"
 	"github.com/baokms/baokms/test/framework"
 )
@@ -64,7 +65,7 @@ func TestPolicyRestricted(t *testing.T) {
 			t.Parallel()
 			f := newFixture(t, options{})
 			restricted := f.startPhase("restricted", c.allowed...)
-			f.must(f.openbao.WritePolicy(t.Context(), framework.PolicyName, c.policy))
+			must.Succeed(f.t, f.openbao.WritePolicy(t.Context(), framework.PolicyName, c.policy))
 			if c.denied != nil {
 				// Only calls that are retried with a new token return PermissionDenied. They can be
 				// of either method.
@@ -86,7 +87,7 @@ func TestPolicyRestricted(t *testing.T) {
 			}
 
 			restored := f.startPhase("restored", c.allowed...)
-			f.must(f.openbao.WritePolicy(t.Context(), framework.PolicyName, policy.Render(framework.DefaultMount, framework.DefaultKey)))
+			must.Succeed(f.t, f.openbao.WritePolicy(t.Context(), framework.PolicyName, policy.Render(framework.DefaultMount, framework.DefaultKey)))
 			f.waitForRecovery(restored.start)
 			f.assertAtMost("total logins", f.requestsSince(restricted).logins, maxRecoveryLogins(time.Since(restricted.start)))
 			f.stopAndVerify()

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	kmsapi "k8s.io/kms/apis/v2"
 
+	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/internal/testutil/poll"
 	"github.com/baokms/baokms/test/framework"
 	"github.com/baokms/baokms/test/framework/testenv"
@@ -23,14 +24,14 @@ func failoverFailures() []allowedFailure { return outageFailures(codes.DeadlineE
 func (f *fixture) waitForLeader() *framework.OpenBao {
 	f.t.Helper()
 	leader, err := f.cluster.Leader(f.t.Context())
-	f.must(err)
+	must.Succeed(f.t, err)
 	return leader
 }
 
 // freezeServer suspends a server. Its connections stay open, but it does not respond.
 func (f *fixture) freezeServer(s *framework.OpenBao) {
 	f.t.Helper()
-	f.must(s.Suspend())
+	must.Succeed(f.t, s.Suspend())
 }
 
 // resumeAndRestart resumes a frozen server, which briefly exposes clients to a stale leader. It
@@ -38,7 +39,7 @@ func (f *fixture) freezeServer(s *framework.OpenBao) {
 // seconds.
 func (f *fixture) resumeAndRestart(s *framework.OpenBao) {
 	f.t.Helper()
-	f.must(s.Resume())
+	must.Succeed(f.t, s.Resume())
 	f.runLoadFor(2 * time.Second)
 	s.Kill()
 	f.startAndUnseal(s)
@@ -60,8 +61,12 @@ var nodeFaults = []nodeFault{
 	}},
 	{"frozen", func(f *fixture, node *framework.OpenBao, _ *framework.Balancer) { f.freezeServer(node) },
 		func(f *fixture, node *framework.OpenBao, _ *framework.Balancer) { f.resumeAndRestart(node) }},
-	{"sealed", func(f *fixture, node *framework.OpenBao, _ *framework.Balancer) { f.must(node.Seal(f.t.Context())) },
-		func(f *fixture, node *framework.OpenBao, _ *framework.Balancer) { f.must(node.Unseal(f.t.Context())) }},
+	{"sealed", func(f *fixture, node *framework.OpenBao, _ *framework.Balancer) {
+		must.Succeed(f.t, node.Seal(f.t.Context()))
+	},
+		func(f *fixture, node *framework.OpenBao, _ *framework.Balancer) {
+			must.Succeed(f.t, node.Unseal(f.t.Context()))
+		}},
 	{"partitioned", func(_ *fixture, _ *framework.OpenBao, proxy *framework.Balancer) { proxy.Pause() },
 		func(_ *fixture, _ *framework.OpenBao, proxy *framework.Balancer) { proxy.Resume() }},
 }
@@ -99,7 +104,7 @@ func TestEachNodeFails(t *testing.T) {
 				f.waitForLeader() // logins require a leader
 				poll.UntilSuccess(t, "the new provider to become ready", func() error { return newProvider.Ready(t.Context()) })
 				f.addNote("%s: a new provider was ready after %v", name, formatDuration(time.Since(start)))
-				f.must(newProvider.Stop())
+				must.Succeed(f.t, newProvider.Stop())
 			}
 			// Calls must succeed while the fault is still in place.
 			f.load.resetSuccessCounts()
@@ -107,7 +112,7 @@ func TestEachNodeFails(t *testing.T) {
 			poll.UntilSuccess(t, "calls to succeed during the fault", func() error { return f.load.checkStable(since) })
 			f.startPhase(name + ", reverted")
 			fault.revert(f, node, proxies[node])
-			f.must(f.cluster.WaitStable(t.Context()))
+			must.Succeed(f.t, f.cluster.WaitStable(t.Context()))
 		}
 	}
 	f.waitForRecovery(time.Now())
@@ -134,9 +139,9 @@ func (f *fixture) testRemovedServer() {
 		return kmsapi.NewKeyManagementServiceClient(dial(f.t, p))
 	}
 	stale, peer := provider(removed.Address(), leader.Address()), provider(leader.Address())
-	f.must(f.cluster.RemovePeer(f.t.Context(), removed))
+	must.Succeed(f.t, f.cluster.RemovePeer(f.t.Context(), removed))
 	_, err := leader.Rotate(f.t.Context(), leader.Key())
-	f.must(err)
+	must.Succeed(f.t, err)
 	plaintext := newPlaintext()
 	var encrypted *kmsapi.EncryptResponse
 	poll.UntilSuccess(f.t, "the peer to use the new key version", func() (err error) {

@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/grpc/codes"
 
+	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/internal/testutil/poll"
 	"github.com/baokms/baokms/test/framework"
 )
@@ -22,15 +23,15 @@ func TestRateLimit(t *testing.T) {
 		allow(decrypt, codes.ResourceExhausted, codes.Unavailable),
 	}
 	mount := f.startPhase("mount quota", limited...)
-	f.must(f.openbao.SetRateLimit(t.Context(), "mount", framework.DefaultMount, 5, time.Second))
+	must.Succeed(f.t, f.openbao.SetRateLimit(t.Context(), "mount", framework.DefaultMount, 5, time.Second))
 	f.waitForCode(mount.start, decrypt, codes.ResourceExhausted)
 	f.runLoadFor(5 * time.Second)
 	f.startPhase("mount quota removed", removing...)
-	f.must(f.openbao.RemoveRateLimit(t.Context(), "mount"))
+	must.Succeed(f.t, f.openbao.RemoveRateLimit(t.Context(), "mount"))
 	f.waitForRecovery(time.Now())
 
 	global := f.startPhase("global quota", limited...)
-	f.must(f.openbao.SetRateLimit(t.Context(), "all", "", 1, time.Second))
+	must.Succeed(f.t, f.openbao.SetRateLimit(t.Context(), "all", "", 1, time.Second))
 	f.runLoadFor(10 * time.Second)
 	// Rate-limited requests are not audited, and a successful login lasts for half of the token's TTL.
 	f.assertAtMost("logins while rate limited", f.requestsSince(global).logins, 1+int(time.Since(global.start)/(3*time.Second)))

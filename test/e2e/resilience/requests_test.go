@@ -3,6 +3,8 @@ package resilience
 import (
 	"strings"
 	"time"
+
+	"github.com/baokms/baokms/internal/testutil/must"
 )
 
 // loginsTotal is the provider's counter of login attempts.
@@ -17,7 +19,7 @@ type requestCounts struct{ logins, renewals, encrypts, decrypts, reads int }
 func (f *fixture) auditedRequests() requestCounts {
 	f.t.Helper()
 	all, err := f.openbao.AuditEntries(0)
-	f.must(err)
+	must.Succeed(f.t, err)
 	var s requestCounts
 	for _, a := range all {
 		switch {
@@ -84,7 +86,7 @@ func (f *fixture) requestsSent() int {
 func (f *fixture) metrics() metrics {
 	f.t.Helper()
 	m, err := scrapeMetrics(f.t.Context(), f.provider)
-	f.must(err)
+	must.Succeed(f.t, err)
 	return m
 }
 

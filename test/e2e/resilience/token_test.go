@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/baokms/baokms/internal/policy"
+	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/test/framework"
 )
 
@@ -60,7 +61,7 @@ func TestShortLivedTokens(t *testing.T) {
 			f := newFixture(t, options{role: c.role, fields: fields, prepare: func(f *fixture) {
 				if c.deniedPath != "" {
 					policy := strings.ReplaceAll(policy.Render(framework.DefaultMount, framework.DefaultKey), c.deniedPath, "unused")
-					f.must(f.openbao.WritePolicy(t.Context(), framework.PolicyName, policy))
+					must.Succeed(f.t, f.openbao.WritePolicy(t.Context(), framework.PolicyName, policy))
 				}
 			}})
 			started := f.startPhase("short-lived tokens")

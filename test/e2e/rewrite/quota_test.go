@@ -13,6 +13,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/baokms/baokms/internal/testutil/doctest"
+	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/test/framework"
 	"github.com/baokms/baokms/test/framework/kmstest"
 	"github.com/baokms/baokms/test/framework/testenv"
@@ -36,7 +37,7 @@ spec: {containers: [{name: etcd, image: etcd, command: [etcd, --quota-backend-by
 func (c *cluster) etcdStatus(t *testing.T) framework.EtcdStatus {
 	t.Helper()
 	status, err := c.etcd.Status(t.Context())
-	must(t, err)
+	must.Succeed(t, err)
 	return status
 }
 
@@ -50,9 +51,9 @@ func (c *cluster) fillEtcd(t *testing.T, size int64) {
 			ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprintf("%x", sha256.Sum256(fmt.Append(nil, i)))},
 			Data:       map[string][]byte{"value": make([]byte, secretSize)},
 		}, metav1.CreateOptions{})
-		must(t, err)
+		must.Succeed(t, err)
 		if i%10 == 0 {
-			must(t, c.etcd.Compact(t.Context())) // also commits the writes, so that the size includes them
+			must.Succeed(t, c.etcd.Compact(t.Context())) // also commits the writes, so that the size includes them
 		}
 	}
 }
@@ -61,7 +62,7 @@ func (c *cluster) fillEtcd(t *testing.T, size int64) {
 func (c *cluster) rotateKey(t *testing.T) {
 	t.Helper()
 	version, err := c.bao.Rotate(t.Context(), c.bao.Key())
-	must(t, err)
+	must.Succeed(t, err)
 	kmstest.WaitForActiveVersion(t, c.provider, version)
 	c.restartAPIServer(t)
 }
@@ -89,18 +90,18 @@ func (c *cluster) rewriteWithCompaction(t *testing.T, resource string) {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), testenv.Binaries(t).Manager, "rewrite", "--kubeconfig", c.kubectl.Kubeconfig(), resource)
 	output, err := cmd.StdoutPipe()
-	must(t, err)
+	must.Succeed(t, err)
 	cmd.Stderr = cmd.Stdout
-	must(t, cmd.Start())
+	must.Succeed(t, cmd.Start())
 	for lines, i := bufio.NewScanner(output), 0; lines.Scan(); i++ {
 		t.Log(lines.Text())
 		if strings.Contains(lines.Text(), "paused at") {
 			// Like the API server's compactor, advance the revision first.
 			c.runKubectl(t, "create", "configmap", fmt.Sprint(resource, i))
-			must(t, c.etcd.Compact(t.Context()))
+			must.Succeed(t, c.etcd.Compact(t.Context()))
 		}
 	}
-	must(t, cmd.Wait())
+	must.Succeed(t, cmd.Wait())
 }
 
 // The ClusterRoles still use version 1, so every patch is a write.

@@ -10,14 +10,13 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/internal/testutil/poll"
 	"github.com/baokms/baokms/internal/testutil/prereq"
 	"github.com/baokms/baokms/test/framework"
 	"github.com/baokms/baokms/test/framework/kmstest"
 	"github.com/baokms/baokms/test/framework/testenv"
 )
-
-var must = kmstest.Must
 
 func TestMain(m *testing.M) { testenv.Main(m, 1) }
 
@@ -98,7 +97,7 @@ func (c *cluster) kmsProvider() framework.EncryptionProvider {
 // writeProviders writes an EncryptionConfiguration whose only rule covers all resources.
 func (c *cluster) writeProviders(t *testing.T, providers ...framework.EncryptionProvider) {
 	t.Helper()
-	must(t, framework.EncryptionConfig{{Resources: []string{"*.*"}, Providers: providers}}.Write(c.configFile))
+	must.Succeed(t, framework.EncryptionConfig{{Resources: []string{"*.*"}, Providers: providers}}.Write(c.configFile))
 }
 
 // loadProviders restarts the API server with a new list of encryption providers.
@@ -111,7 +110,7 @@ func (c *cluster) loadProviders(t *testing.T, providers ...framework.EncryptionP
 func (c *cluster) restartAPIServer(t *testing.T) {
 	t.Helper()
 	c.api.Kill()
-	must(t, c.api.Restart(t.Context()))
+	must.Succeed(t, c.api.Restart(t.Context()))
 }
 
 // apply retries, because a new API server creates namespaces and serves CRDs asynchronously.
@@ -126,7 +125,7 @@ func (c *cluster) apply(t *testing.T, manifest string) {
 func (c *cluster) runKubectl(t *testing.T, args ...string) string {
 	t.Helper()
 	output, err := c.kubectl.Run(t.Context(), args...)
-	must(t, err)
+	must.Succeed(t, err)
 	return output
 }
 
@@ -135,7 +134,7 @@ func (c *cluster) forceDeleteNamespace(t *testing.T, name string) {
 	c.runKubectl(t, "delete", "namespace", name, "--wait=false")
 	namespace := strings.Replace(c.runKubectl(t, "get", "namespace", name, "-o", "json"), `"kubernetes"`, "", 1)
 	_, err := c.kubectl.RunWithInput(t.Context(), namespace, "replace", "--raw", "/api/v1/namespaces/"+name+"/finalize", "-f", "-")
-	must(t, err)
+	must.Succeed(t, err)
 }
 
 func (c *cluster) rewrite(t *testing.T, args ...string) *kmstest.RewriteCommand {
@@ -153,7 +152,7 @@ func (c *cluster) assertStoredVersion(t *testing.T, prefix, want string) {
 	}
 	for _, key := range keys {
 		value, err := c.etcd.Get(t.Context(), key)
-		must(t, err)
+		must.Succeed(t, err)
 		got := "plaintext"
 		if envelope, err := framework.ParseEncryptedValue(value); err == nil {
 			got = string(envelope.Annotations["transit-key-version.kms.openbao.org"])

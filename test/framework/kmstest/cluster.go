@@ -12,6 +12,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	kmsapi "k8s.io/kms/apis/v2"
 
+	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/test/framework"
 	"github.com/baokms/baokms/test/framework/testenv"
 )
@@ -64,7 +65,7 @@ func (n *Node) StartAPIServer(flags ...string) {
 		Resources: []string{"secrets", "configmaps"},
 		Providers: []framework.EncryptionProvider{framework.KMS(framework.ProviderName, n.Provider.Files.Socket)},
 	}}
-	Must(c.t, config.Write(file))
+	must.Succeed(c.t, config.Write(file))
 	n.APIServer = testenv.APIServer(c.t, framework.APIServerOptions{Etcd: c.Etcd, CA: c.CA, EncryptionConfig: file, Flags: flags})
 }
 
@@ -165,7 +166,7 @@ func (c *Cluster) RotateKey(v int, restarted ...*Node) {
 		WaitForActiveVersion(c.t, n.Provider, v)
 	}
 	for _, n := range restarted {
-		Must(c.t, n.APIServer.Restart(c.t.Context()))
+		must.Succeed(c.t, n.APIServer.Restart(c.t.Context()))
 	}
 }
 
@@ -173,5 +174,5 @@ func (c *Cluster) RotateKey(v int, restarted ...*Node) {
 // "decryption".
 func (c *Cluster) SetMinVersion(operation string, v int) {
 	c.t.Helper()
-	Must(c.t, c.OpenBao.ConfigureKey(c.t.Context(), c.OpenBao.Key(), map[string]any{"min_" + operation + "_version": v}))
+	must.Succeed(c.t, c.OpenBao.ConfigureKey(c.t.Context(), c.OpenBao.Key(), map[string]any{"min_" + operation + "_version": v}))
 }

@@ -14,19 +14,11 @@ import (
 	"github.com/baokms/baokms/test/framework/testenv"
 )
 
-// Must fails the test if err is not nil.
-func Must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 // ReadFile returns the content of a file, or fails the test.
 func ReadFile(t *testing.T, path string) string {
 	t.Helper()
 	content, err := os.ReadFile(path)
-	Must(t, err)
+	must.Succeed(t, err)
 	return string(content)
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/provider/cli/doctor"
+	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/test/framework/kmstest"
 )
 
@@ -21,6 +22,6 @@ func TestOwnCommandsDoNotCountAsAPIServer(t *testing.T) {
 	assertCheck(t, r, "apiserver.writes", report.Skip, "", "--api-server-metrics-file")
 
 	_, err := kmstest.NewClient(t, node.provider).Status(t.Context(), &kmsapi.StatusRequest{})
-	must(t, err)
+	must.Succeed(t, err)
 	assertPassed(t, runDoctor(t, node), "apiserver.usage")
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/policy"
+	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/test/framework"
 )
 
@@ -67,7 +68,7 @@ func (node *testNode) testMissingCapabilities(t *testing.T) {
 		assertPassed(t, r, "auth.policy")
 	})
 	t.Run("default policy attached", func(t *testing.T) {
-		must(t, node.bao.UpdateRole(t.Context(), map[string]any{"token_no_default_policy": false}))
+		must.Succeed(t, node.bao.UpdateRole(t.Context(), map[string]any{"token_no_default_policy": false}))
 		r := runDoctor(t, node)
 		assertCheck(t, r, "auth.policy", report.Warn, "policy_default", "token_no_default_policy=true")
 		assertFindings(t, r, "auth.policy")
@@ -77,7 +78,7 @@ func (node *testNode) testMissingCapabilities(t *testing.T) {
 // writePolicy replaces the policy of the provider's role.
 func (node *testNode) writePolicy(t *testing.T, text string) {
 	t.Helper()
-	must(t, node.bao.WritePolicy(t.Context(), framework.PolicyName, text))
+	must.Succeed(t, node.bao.WritePolicy(t.Context(), framework.PolicyName, text))
 }
 
 func policyRule(path, capability string) string {
@@ -109,10 +110,10 @@ func (node *testNode) testExcessCapabilities(t *testing.T) {
 			// Use a separate policy, because a second rule for the same path would replace the
 			// first.
 			node.writePolicy(t, policy.Render(mount, key))
-			must(t, node.bao.WritePolicy(t.Context(), "surplus", policyRule(c.path, c.capabilities)))
-			must(t, node.bao.UpdateRole(t.Context(), map[string]any{"token_policies": []string{framework.PolicyName, "surplus"}}))
+			must.Succeed(t, node.bao.WritePolicy(t.Context(), "surplus", policyRule(c.path, c.capabilities)))
+			must.Succeed(t, node.bao.UpdateRole(t.Context(), map[string]any{"token_policies": []string{framework.PolicyName, "surplus"}}))
 			defer func() {
-				must(t, node.bao.UpdateRole(t.Context(), map[string]any{"token_policies": []string{framework.PolicyName}}))
+				must.Succeed(t, node.bao.UpdateRole(t.Context(), map[string]any{"token_policies": []string{framework.PolicyName}}))
 			}()
 			r := runDoctor(t, node)
 			assertCheck(t, r, "auth.policy", report.Warn, "policy_excessive", c.action)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/provider/fault"
+	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/test/framework"
 	"github.com/baokms/baokms/test/framework/testenv"
 )
@@ -70,10 +71,10 @@ func TestJWTValidation(t *testing.T) {
 }
 
 func setMode(m os.FileMode) func(*testing.T, string) {
-	return func(t *testing.T, file string) { t.Helper(); must(t, os.Chmod(file, m)) }
+	return func(t *testing.T, file string) { t.Helper(); must.Succeed(t, os.Chmod(file, m)) }
 }
 
-func removeFile(t *testing.T, file string) { t.Helper(); must(t, os.Remove(file)) }
+func removeFile(t *testing.T, file string) { t.Helper(); must.Succeed(t, os.Remove(file)) }
 
 // These credentials pass local validation but are rejected by OpenBao.
 func TestLoginRejected(t *testing.T) {
@@ -94,28 +95,28 @@ func TestLoginRejected(t *testing.T) {
 		{
 			name: "deleted role",
 			mutate: func(t *testing.T) {
-				must(t, root.Do(t.Context(), http.MethodDelete, framework.JWTMount+"/role/"+framework.JWTRole, nil, nil))
+				must.Succeed(t, root.Do(t.Context(), http.MethodDelete, framework.JWTMount+"/role/"+framework.JWTRole, nil, nil))
 			},
-			restore:    func(t *testing.T) { must(t, shared.UpdateRole(t.Context(), nil)) },
+			restore:    func(t *testing.T) { must.Succeed(t, shared.UpdateRole(t.Context(), nil)) },
 			substrings: []string{fault.LoginRejected.Text(), "bao read", "auth.jwt.role"},
 		},
 		{
 			name: "untrusted signing key",
 			mutate: func(t *testing.T) {
 				other, err := framework.NewIssuer()
-				must(t, err)
-				must(t, shared.TrustIssuers(t.Context(), other))
+				must.Succeed(t, err)
+				must.Succeed(t, shared.TrustIssuers(t.Context(), other))
 			},
-			restore:    func(t *testing.T) { must(t, shared.TrustIssuers(t.Context(), shared.Issuer())) },
+			restore:    func(t *testing.T) { must.Succeed(t, shared.TrustIssuers(t.Context(), shared.Issuer())) },
 			substrings: []string{"JWT", "jwt_validation_pubkeys"},
 		},
 		{
 			name: "rate limited",
 			mutate: func(t *testing.T) {
-				must(t, shared.SetRateLimit(t.Context(), "doctor", framework.JWTMount, 1, time.Hour))
+				must.Succeed(t, shared.SetRateLimit(t.Context(), "doctor", framework.JWTMount, 1, time.Hour))
 				exhaustRateLimit(t, shared)
 			},
-			restore:    func(t *testing.T) { must(t, shared.RemoveRateLimit(t.Context(), "doctor")) },
+			restore:    func(t *testing.T) { must.Succeed(t, shared.RemoveRateLimit(t.Context(), "doctor")) },
 			substrings: []string{"(HTTP 429)", "quota"},
 		},
 	} {
@@ -143,7 +144,7 @@ func TestLoginRejected(t *testing.T) {
 func exhaustRateLimit(t *testing.T, bao *framework.OpenBao) {
 	t.Helper()
 	jwt, err := bao.MintJWT(nil)
-	must(t, err)
+	must.Succeed(t, err)
 	_ = bao.Client().Do(t.Context(), http.MethodPost, framework.JWTMount+"/login",
 		map[string]any{"role": framework.JWTRole, "jwt": jwt}, nil)
 }
@@ -153,7 +154,7 @@ func TestCertificateAuth(t *testing.T) {
 	t.Parallel()
 	bao := newIsolatedNode(t, nodeOptions{}).bao
 	ca, untrustedCA := testenv.CA(t), testenv.CA(t)
-	must(t, bao.EnableCertLogin(t.Context(), ca))
+	must.Succeed(t, bao.EnableCertLogin(t.Context(), ca))
 	for _, c := range []struct {
 		name       string
 		ca         *framework.CA
@@ -166,8 +167,8 @@ func TestCertificateAuth(t *testing.T) {
 		{name: "valid", id: ""},
 		{name: "mismatched key", mutate: func(t *testing.T, p framework.CertFiles) {
 			other, err := ca.Issue("other", framework.CertRequest{})
-			must(t, err)
-			must(t, os.Rename(other.KeyFile, p.KeyFile))
+			must.Succeed(t, err)
+			must.Succeed(t, os.Rename(other.KeyFile, p.KeyFile))
 		}, id: "auth.material", substrings: []string{"auth.cert.keyFile"}},
 		{name: "world-readable key", mutate: func(t *testing.T, p framework.CertFiles) { setMode(0o644)(t, p.KeyFile) },
 			id: "auth.material", substrings: []string{"auth.cert.keyFile", "0644"}},
@@ -181,7 +182,7 @@ func TestCertificateAuth(t *testing.T) {
 				c.ca = ca
 			}
 			pair, err := c.ca.Issue("client-"+filepath.Base(testenv.Dir(t)), framework.CertRequest{CommonName: "node", Lifetime: year})
-			must(t, err)
+			must.Succeed(t, err)
 			if c.mutate != nil {
 				c.mutate(t, pair)
 			}
@@ -210,7 +211,7 @@ func TestCertificateAuth(t *testing.T) {
 func TestAppRoleAuth(t *testing.T) {
 	t.Parallel()
 	bao := newIsolatedNode(t, nodeOptions{}).bao
-	must(t, bao.EnableAppRole(t.Context(), nil))
+	must.Succeed(t, bao.EnableAppRole(t.Context(), nil))
 	rejected := fault.LoginRejected.Text()
 	seen := messageSet{}
 	for _, c := range []struct {
@@ -243,7 +244,7 @@ func TestAppRoleAuth(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			file := filepath.Join(testenv.Dir(t), "secret-id")
-			must(t, bao.WriteSecretID(t.Context(), file, c.secret))
+			must.Succeed(t, bao.WriteSecretID(t.Context(), file, c.secret))
 			if c.mutate != nil {
 				c.mutate(t, file)
 			}

@@ -13,6 +13,7 @@ import (
 	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/provider/cli/output"
 	"github.com/baokms/baokms/internal/provider/observe/canarytest"
+	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/test/framework"
 )
 
@@ -27,7 +28,7 @@ var (
 func assertNoSecrets(t *testing.T, node *testNode, r *output.Report) {
 	t.Helper()
 	raw, err := json.Marshal(r)
-	must(t, err)
+	must.Succeed(t, err)
 	canarytest.New(t, collectCanaries(t, node)).Bytes(t, "the report", raw)
 	for _, c := range r.Checks {
 		text := c.Message + "\n" + c.NextStep
@@ -50,7 +51,7 @@ func collectCanaries(t *testing.T, node *testNode) map[string]string {
 	}
 	if info, err := os.Lstat(node.files.JWT); err == nil && info.Mode().IsRegular() {
 		content, err := os.ReadFile(node.files.JWT)
-		must(t, err)
+		must.Succeed(t, err)
 		if jwt := strings.TrimSpace(string(content)); len(jwt) > 20 {
 			values["JWT"] = jwt
 			for i, part := range strings.Split(jwt, ".") {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/baokms/baokms/internal/provider/cli/doctor"
 	"github.com/baokms/baokms/internal/provider/cli/output"
+	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/internal/testutil/poll"
 	"github.com/baokms/baokms/internal/version"
 	"github.com/baokms/baokms/test/conformance/interpose"
@@ -79,7 +80,7 @@ func (node *testNode) configure(t *testing.T, fields map[string]any) {
 	}
 	maps.Copy(all, fields)
 	node.fields = all
-	must(t, node.files.WriteConfig(node.bao, all))
+	must.Succeed(t, node.files.WriteConfig(node.bao, all))
 }
 
 // startProvider starts the provider binary and waits until it is ready. It is stopped when the test
@@ -94,7 +95,7 @@ func (node *testNode) startProvider(t *testing.T) {
 
 func (node *testNode) stopProvider(t *testing.T) {
 	t.Helper()
-	must(t, node.provider.Stop())
+	must.Succeed(t, node.provider.Stop())
 	node.provider = nil
 }
 
@@ -130,7 +131,7 @@ func runCommand(t *testing.T, node *testNode, command func(context.Context, doct
 func readTree(t *testing.T, dir string) map[string]string {
 	t.Helper()
 	entries := map[string]string{}
-	must(t, filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
+	must.Succeed(t, filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || filepath.Ext(path) == ".log" {
 			return err
 		}
@@ -147,11 +148,4 @@ func readTree(t *testing.T, dir string) map[string]string {
 		return nil
 	}))
 	return entries
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }

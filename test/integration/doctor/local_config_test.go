@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/baokms/baokms/api/report"
+	"github.com/baokms/baokms/internal/testutil/must"
 )
 
 // replaceText returns a function that replaces text in a file. It fails the test if the text is
@@ -14,11 +15,11 @@ func replaceText(from, to string) func(*testing.T, string) {
 	return func(t *testing.T, file string) {
 		t.Helper()
 		content, err := os.ReadFile(file)
-		must(t, err)
+		must.Succeed(t, err)
 		if !strings.Contains(string(content), from) {
 			t.Fatalf("%q is not in the file", from)
 		}
-		must(t, os.WriteFile(file, []byte(strings.ReplaceAll(string(content), from, to)), 0o600))
+		must.Succeed(t, os.WriteFile(file, []byte(strings.ReplaceAll(string(content), from, to)), 0o600))
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/baokms/baokms/internal/provider/problem"
 	"github.com/baokms/baokms/internal/provider/status"
 	"github.com/baokms/baokms/internal/provider/store"
+	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/internal/testutil/poll"
 	"github.com/baokms/baokms/internal/testutil/prereq"
 	"github.com/baokms/baokms/test/framework"
@@ -22,9 +23,9 @@ type stateFiles struct{ state, checkpoint string }
 func readStateFiles(t *testing.T, node *testNode) stateFiles {
 	t.Helper()
 	state, err := os.ReadFile(node.files.State)
-	must(t, err)
+	must.Succeed(t, err)
 	checkpoint, err := os.ReadFile(node.files.State + ".checkpoint")
-	must(t, err)
+	must.Succeed(t, err)
 	return stateFiles{string(state), string(checkpoint)}
 }
 
@@ -33,7 +34,7 @@ func (s stateFiles) writeTo(t *testing.T, node *testNode) {
 	t.Helper()
 	for path, text := range map[string]string{node.files.State: s.state, node.files.State + ".checkpoint": s.checkpoint} {
 		if text != "" {
-			must(t, os.WriteFile(path, []byte(text), 0o600))
+			must.Succeed(t, os.WriteFile(path, []byte(text), 0o600))
 		}
 	}
 }
@@ -85,8 +86,8 @@ func onStateDir(f func(*testing.T, string)) func(*testing.T, *testNode) {
 func truncateFile(t *testing.T, file string) {
 	t.Helper()
 	info, err := os.Stat(file)
-	must(t, err)
-	must(t, os.Truncate(file, info.Size()/2))
+	must.Succeed(t, err)
+	must.Succeed(t, os.Truncate(file, info.Size()/2))
 }
 
 // TestStateFiles follows the state through a rotation, then injects one fault at a time.
@@ -156,7 +157,7 @@ func TestStateDirectoryOwnedByAnotherUserAsRoot(t *testing.T) {
 	stateCase{
 		name:   "wrong owner",
 		files:  readStateFiles(t, node),
-		mutate: onStateDir(func(t *testing.T, dir string) { must(t, os.Chown(dir, 12345, -1)) }),
+		mutate: onStateDir(func(t *testing.T, dir string) { must.Succeed(t, os.Chown(dir, 12345, -1)) }),
 		id:     "registry.state", reason: "state_unavailable", substrings: []string{"state directory", "12345"},
 	}.run(t, node.bao)
 }
@@ -195,7 +196,10 @@ func TestRaisedMinimumVersions(t *testing.T) {
 	node := newIsolatedNode(t, nodeOptions{})
 	node.startProvider(t)
 	node.stopProvider(t)
-	configure := func(fields map[string]any) { t.Helper(); must(t, node.bao.ConfigureKey(t.Context(), key, fields)) }
+	configure := func(fields map[string]any) {
+		t.Helper()
+		must.Succeed(t, node.bao.ConfigureKey(t.Context(), key, fields))
+	}
 
 	node.rotateKey(t, 2)
 	configure(map[string]any{"min_encryption_version": 2})
@@ -224,7 +228,7 @@ func TestRaisedMinimumVersions(t *testing.T) {
 	assertFindingsWhileStopped(t, runDoctor(t, node))
 
 	// If OpenBao is unreachable, the local state is still checked and the comparison is skipped.
-	must(t, node.bao.Stop())
+	must.Succeed(t, node.bao.Stop())
 	r = runDoctor(t, node)
 	assertPassed(t, r, "registry.state", "registry.checkpoint")
 	assertCheck(t, r, "keyid.deterministic", report.Pass, "", "local state only")
@@ -262,8 +266,8 @@ func TestReplacedKeyIsDetected(t *testing.T) {
 	// Creation times have a resolution of one second, and the new key needs a different one.
 	created := time.Now().Unix()
 	poll.Until(t, "the next second", func() bool { return time.Now().Unix() > created })
-	must(t, node.bao.DeleteKey(t.Context(), key))
-	must(t, node.bao.CreateKey(t.Context(), key, map[string]any{"type": "aes256-gcm96"}))
+	must.Succeed(t, node.bao.DeleteKey(t.Context(), key))
+	must.Succeed(t, node.bao.CreateKey(t.Context(), key, map[string]any{"type": "aes256-gcm96"}))
 	r := runDoctor(t, node)
 	assertCheck(t, r, "registry.metadata", report.Fail, "version_rollback", "version 2", "1")
 	node.rotateKey(t, 2)

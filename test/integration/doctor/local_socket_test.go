@@ -8,6 +8,7 @@ import (
 	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/provider/cli/doctor"
 	"github.com/baokms/baokms/internal/provider/status"
+	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/internal/testutil/poll"
 )
 
@@ -65,9 +66,9 @@ func TestSocketPath(t *testing.T) {
 func createStaleSocket(t *testing.T, path string) {
 	t.Helper()
 	l, err := net.ListenUnix("unix", &net.UnixAddr{Net: "unix", Name: path})
-	must(t, err)
+	must.Succeed(t, err)
 	l.SetUnlinkOnClose(false)
-	must(t, l.Close())
+	must.Succeed(t, l.Close())
 }
 
 // The subtests share one provider and run in order.
@@ -88,10 +89,10 @@ func TestRunningProvider(t *testing.T) {
 		node.configure(t, map[string]any{"server.socketMode": nil})
 	})
 	t.Run("frozen", func(t *testing.T) {
-		must(t, node.provider.Suspend())
+		must.Succeed(t, node.provider.Suspend())
 		r := runDoctor(t, node)
 		verified := runCommand(t, node, doctor.VerifyRotation)
-		must(t, node.provider.Resume())
+		must.Succeed(t, node.provider.Resume())
 		assertCheck(t, verified, "socket.kms", report.Fail, "status_no_response", "server.socketPath")
 		assertCheck(t, verified, "status.consistency", report.Skip, "", "key_id")
 		assertCheck(t, r, "socket.kms", report.Fail, "status_no_response", "3s", "restart the provider")
@@ -105,7 +106,7 @@ func TestRunningProvider(t *testing.T) {
 		originalFields := node.fields
 		restart := func() {
 			node.stopProvider(t)
-			must(t, node.files.WriteConfig(node.bao, node.fields))
+			must.Succeed(t, node.files.WriteConfig(node.bao, node.fields))
 			node.startProvider(parent)
 		}
 		node.fields = manualProbes
@@ -128,7 +129,7 @@ func TestRunningProvider(t *testing.T) {
 		assertFindings(t, runDoctor(t, node))
 	})
 	t.Run("sealed", func(t *testing.T) {
-		must(t, node.bao.Seal(t.Context()))
+		must.Succeed(t, node.bao.Seal(t.Context()))
 		poll.Until(t, "the provider to become unhealthy", func() bool { return node.provider.Ready(t.Context()) != nil })
 		r := runDoctor(t, node)
 		c := findCheck(t, r, "socket.kms")
@@ -139,7 +140,7 @@ func TestRunningProvider(t *testing.T) {
 		assertCheck(t, r, "socket.kms", report.Fail, c.Reason, status.Problem(status.Reason(c.Reason), "").Summary)
 		assertFindings(t, r, "openbao.reachable", "socket.kms")
 		assertBlockedBy(t, r, "status.consistency", "socket.kms")
-		must(t, node.bao.Unseal(t.Context()))
+		must.Succeed(t, node.bao.Unseal(t.Context()))
 		poll.UntilSuccess(t, "the provider to recover", func() error { return node.provider.Ready(t.Context()) })
 		assertFindings(t, runDoctor(t, node))
 	})

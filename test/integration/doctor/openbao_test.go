@@ -10,6 +10,7 @@ import (
 	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/provider/cli/output"
 	"github.com/baokms/baokms/internal/provider/fault"
+	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/test/framework"
 	"github.com/baokms/baokms/test/framework/testenv"
 )
@@ -18,7 +19,7 @@ import (
 func listenLoopback(t *testing.T) net.Listener {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
+	must.Succeed(t, err)
 	t.Cleanup(func() { _ = l.Close() })
 	return l
 }
@@ -47,7 +48,7 @@ func TestOpenBaoUnreachable(t *testing.T) {
 	t.Parallel()
 	shared := testenv.OpenBao(t, framework.OpenBaoOptions{Mount: mount, Key: key})
 	silent, refusing := listenLoopback(t), listenLoopback(t)
-	must(t, refusing.Close())
+	must.Succeed(t, refusing.Close())
 	for _, c := range []struct {
 		name, address, timeout, reason string
 		substrings                     []string
@@ -71,22 +72,22 @@ func TestOpenBaoUnreachable(t *testing.T) {
 	}
 	t.Run("sealed", func(t *testing.T) {
 		node := newNode(t, shared, nodeOptions{direct: true})
-		must(t, shared.Seal(t.Context()))
+		must.Succeed(t, shared.Seal(t.Context()))
 		r := runDoctor(t, node)
 		assertCheck(t, r, "openbao.reachable", report.Fail, "openbao_sealed", "unseal")
 		assertFindings(t, r, "openbao.reachable")
 		assertPassed(t, r, "clock.skew")
 		assertBlockedBy(t, r, "auth.login", "openbao.reachable")
-		must(t, shared.Unseal(t.Context()))
+		must.Succeed(t, shared.Unseal(t.Context()))
 		assertPassed(t, runDoctor(t, node), "openbao.reachable", "auth.login", "transit.roundtrip")
 	})
 	t.Run("stopped", func(t *testing.T) {
 		node := newNode(t, shared, nodeOptions{direct: true})
-		must(t, shared.Stop())
+		must.Succeed(t, shared.Stop())
 		r := runDoctor(t, node)
 		assertCheck(t, r, "openbao.reachable", report.Fail, "openbao_connection_failed", fault.ConnectionFailed.Text())
 		assertFindings(t, r, "openbao.reachable")
-		must(t, shared.Restart(t.Context()))
+		must.Succeed(t, shared.Restart(t.Context()))
 	})
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/testutil/certtest"
+	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/test/conformance/interpose"
 	"github.com/baokms/baokms/test/framework/testenv"
 )
@@ -22,7 +23,7 @@ func (node *testNode) startProxy(t *testing.T, lifetime time.Duration) {
 	certificate, ca := issueServerCert(node.bao.ServerName(), lifetime)
 	node.proxy = interpose.Start(t, node.bao, certificate)
 	file := filepath.Join(node.files.Dir, "proxy-ca.crt")
-	must(t, os.WriteFile(file, ca, 0o600))
+	must.Succeed(t, os.WriteFile(file, ca, 0o600))
 	node.configure(t, map[string]any{"openbao.address": node.proxy.Address(), "openbao.caCertFile": file})
 }
 
@@ -68,7 +69,7 @@ func TestOpenBaoTLS(t *testing.T) {
 				_ = (&http.Server{ReadHeaderTimeout: time.Second, ErrorLog: log.New(io.Discard, "", 0)}).Serve(old)
 			}()
 			file := filepath.Join(node.files.Dir, "old-ca.crt")
-			must(t, os.WriteFile(file, ca, 0o600))
+			must.Succeed(t, os.WriteFile(file, ca, 0o600))
 			node.configure(t, map[string]any{"openbao.address": "https://" + old.Addr().String(), "openbao.caCertFile": file})
 		}, substrings: []string{"TLS 1.2"}},
 		{name: "expired", mutate: func(t *testing.T, node *testNode) { node.startProxy(t, -time.Hour) }, substrings: []string{"expired"}},
@@ -94,7 +95,7 @@ func TestUnusableCAFile(t *testing.T) {
 	t.Parallel()
 	shared := sharedOpenBao(t)
 	caPEM, err := os.ReadFile(shared.CAFile())
-	must(t, err)
+	must.Succeed(t, err)
 	for _, c := range []struct {
 		name       string
 		write      func(t *testing.T, path string)
@@ -123,7 +124,7 @@ func TestUnusableCAFile(t *testing.T) {
 func writeContent(text string, mode os.FileMode) func(*testing.T, string) {
 	return func(t *testing.T, path string) {
 		t.Helper()
-		must(t, os.WriteFile(path, []byte(text), mode))
-		must(t, os.Chmod(path, mode)) // Override the umask.
+		must.Succeed(t, os.WriteFile(path, []byte(text), mode))
+		must.Succeed(t, os.Chmod(path, mode)) // Override the umask.
 	}
 }

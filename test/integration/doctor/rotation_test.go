@@ -12,6 +12,7 @@ import (
 	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/provider/cli/doctor"
 	"github.com/baokms/baokms/internal/provider/cli/output"
+	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/internal/testutil/poll"
 	"github.com/baokms/baokms/test/framework"
 )
@@ -41,13 +42,13 @@ func verifyRotation(t *testing.T, node *testNode) rotationReport {
 	state := filepath.Dir(node.files.State)
 	before := readTree(t, state)
 	earlier, err := node.bao.AuditEntries(0)
-	must(t, err)
+	must.Succeed(t, err)
 	r := runCommand(t, node, doctor.VerifyRotation)
 	if after := readTree(t, state); !maps.Equal(before, after) {
 		t.Errorf("the state changed:\nbefore %v\nafter  %v", before, after)
 	}
 	requests, err := node.bao.AuditEntries(len(earlier))
-	must(t, err)
+	must.Succeed(t, err)
 	for _, a := range requests {
 		if request := a.Operation + " " + a.Path; !slices.Contains(allowedRequests, request) {
 			t.Errorf("unexpected request %q", request)
@@ -189,7 +190,7 @@ func TestReportsAtEachRotationStage(t *testing.T) {
 	assertPromotionEstimate(t, r, restartedAt)
 
 	// min_encryption_version blocks the active version.
-	must(t, node.bao.ConfigureKey(t.Context(), key, map[string]any{"min_encryption_version": 2}))
+	must.Succeed(t, node.bao.ConfigureKey(t.Context(), key, map[string]any{"min_encryption_version": 2}))
 	r = verifyRotation(t, node)
 	r.assertResult(t, report.Fail)
 	r.assertRotation(t, "pending", 1)

@@ -10,6 +10,7 @@ import (
 	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/policy"
 	"github.com/baokms/baokms/internal/provider/fault"
+	"github.com/baokms/baokms/internal/testutil/must"
 )
 
 // useKey configures the node and its policy for a different key. The configuration is restored when
@@ -48,7 +49,7 @@ func TestTransitKey(t *testing.T) {
 	})
 	t.Run("empty Transit mount", func(t *testing.T) {
 		const emptyMount = "doctor-empty-55e01c2a"
-		must(t, node.bao.Root().Do(t.Context(), http.MethodPost, "sys/mounts/"+emptyMount, map[string]any{"type": "transit"}, nil))
+		must.Succeed(t, node.bao.Root().Do(t.Context(), http.MethodPost, "sys/mounts/"+emptyMount, map[string]any{"type": "transit"}, nil))
 		node.useKey(t, emptyMount, key)
 		r := runDoctor(t, node)
 		assertCheck(t, r, "transit.key", report.Fail, "transit_key_missing", fault.KeyMissing.Text())
@@ -57,7 +58,7 @@ func TestTransitKey(t *testing.T) {
 	t.Run("deleted", func(t *testing.T) {
 		node.writePolicy(t, policy.Render(mount, key))
 		assertFindings(t, runDoctor(t, node))
-		must(t, node.bao.DeleteKey(t.Context(), key))
+		must.Succeed(t, node.bao.DeleteKey(t.Context(), key))
 		r := runDoctor(t, node)
 		assertCheck(t, r, "transit.key", report.Fail, "transit_key_missing")
 		assertFindings(t, r, "transit.key")
@@ -80,9 +81,9 @@ func (node *testNode) testInvalidProfiles(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			name := fmt.Sprintf("%s-profile-%d", key, i)
-			must(t, node.bao.CreateKey(t.Context(), name, c.create))
+			must.Succeed(t, node.bao.CreateKey(t.Context(), name, c.create))
 			if c.config != nil {
-				must(t, node.bao.ConfigureKey(t.Context(), name, c.config))
+				must.Succeed(t, node.bao.ConfigureKey(t.Context(), name, c.config))
 			}
 			node.useKey(t, mount, name)
 			r := runDoctor(t, node)
@@ -100,7 +101,7 @@ func (node *testNode) testInvalidProfiles(t *testing.T) {
 
 func (node *testNode) testUpsertAllowed(t *testing.T) {
 	t.Helper()
-	must(t, node.bao.AllowUpsert(t.Context(), true))
+	must.Succeed(t, node.bao.AllowUpsert(t.Context(), true))
 	r := runDoctor(t, node)
 	assertCheck(t, r, "transit.upsert", report.Fail, "upsert_allowed", "disable_upsert")
 	assertFindings(t, r, "transit.upsert")
@@ -109,7 +110,7 @@ func (node *testNode) testUpsertAllowed(t *testing.T) {
 	if n, err := node.bao.CountRequests("/encrypt/" + key); err != nil || n != 0 {
 		t.Errorf("sent %d encrypt requests while upsert was allowed, want 0 (error: %v)", n, err)
 	}
-	must(t, node.bao.AllowUpsert(t.Context(), false))
+	must.Succeed(t, node.bao.AllowUpsert(t.Context(), false))
 	assertFindings(t, runDoctor(t, node))
 }
 

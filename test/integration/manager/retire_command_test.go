@@ -20,6 +20,7 @@ import (
 	"github.com/baokms/baokms/api/v1alpha1"
 	"github.com/baokms/baokms/internal/controller/kmsrotationplan/assess"
 	"github.com/baokms/baokms/internal/testutil/logtest"
+	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/internal/testutil/poll"
 	"github.com/baokms/baokms/test/framework"
 	"github.com/baokms/baokms/test/framework/kmstest"
@@ -39,7 +40,7 @@ func startRetire(t *testing.T, args ...string) *retireRun {
 	args = append([]string{"retire", "--backups", "CHG-1043", "--timeout", "5m"}, args...)
 	r := &retireRun{cmd: exec.CommandContext(t.Context(), testenv.Binaries(t).Manager, args...)}
 	r.cmd.Stdout, r.cmd.Stderr = &r.stdout, &r.stderr
-	kmstest.Must(t, r.cmd.Start())
+	must.Succeed(t, r.cmd.Start())
 	return r
 }
 
@@ -69,9 +70,9 @@ func startWorkloadNode(f *managertest.Fleet, t *testing.T, c *kmstest.Cluster, e
 func readRevision(t *testing.T, n *kmstest.Node) string {
 	t.Helper()
 	out, err := testenv.Kubectl(t, n.APIServer, framework.User{}).Run(t.Context(), "get", "--raw", "/api/v1/namespaces?limit=1")
-	kmstest.Must(t, err)
+	must.Succeed(t, err)
 	var list corev1.NamespaceList
-	kmstest.Must(t, yaml.Unmarshal([]byte(out), &list))
+	must.Succeed(t, yaml.Unmarshal([]byte(out), &list))
 	return list.ResourceVersion
 }
 
@@ -84,7 +85,7 @@ func TestRetireFromManagementCluster(t *testing.T) {
 	c.RotateKey(2, onDisk)
 	onDisk.MustCreateSecret("new")
 	plan := f.CreatePlan("plan", 2, nil)
-	kmstest.Must(t, managertest.Env.Client.Patch(t.Context(), plan, client.RawPatch("application/merge-patch+json",
+	must.Succeed(t, managertest.Env.Client.Patch(t.Context(), plan, client.RawPatch("application/merge-patch+json",
 		[]byte(`{"metadata":{"annotations":{"owner":"no","argocd.argoproj.io/tracking-id":"app"}}}`))))
 	f.StartManager(managertest.Env.RESTConfig(), nil)
 	kubectl := testenv.Kubectl(t, managertest.Env.API, framework.User{})
@@ -102,38 +103,38 @@ func TestRetireFromManagementCluster(t *testing.T) {
 	kmstest.StartRewrite(t, testenv.Kubectl(t, onDisk.APIServer, framework.User{}), "secrets", "configmaps").AssertExit(t, 0)
 	run := retire("--before-version", "2")
 	poll.Until(t, "retire to wait for compaction", func() bool { return strings.Contains(run.stderr.String(), "compaction") })
-	kmstest.Must(t, c.Etcd.Compact(t.Context()))
+	must.Succeed(t, c.Etcd.Compact(t.Context()))
 	run.requireExit(t, 0, f.NodeName(2))
 
 	// A snapshot does not contain the plan, so it needs a revision that dates it.
 	snapshot := filepath.Join(testenv.Dir(t), "snapshot.db")
 	revision := readRevision(t, onDisk)
-	kmstest.Must(t, c.Etcd.SaveSnapshot(t.Context(), snapshot))
+	must.Succeed(t, c.Etcd.SaveSnapshot(t.Context(), snapshot))
 	fromSnapshot := []string{plan.Name, "--kubeconfig", kubectl.Kubeconfig(), "--etcd", snapshot, "--before-version", "2"}
 	startRetire(t, fromSnapshot...).requireExit(t, 4, "pass --after-revision")
 	startRetire(t, append(fromSnapshot, "--after-revision", "1000000")...).requireExit(t, 4, assess.ReasonScanTooOld)
 	startRetire(t, append(fromSnapshot, "--after-revision", revision)...).requireExit(t, 0, f.NodeName(2))
 
 	var generated v1alpha1.KMSRotationPlan
-	kmstest.Must(t, yaml.UnmarshalStrict(run.stdout.Bytes(), &generated))
+	must.Succeed(t, yaml.UnmarshalStrict(run.stdout.Bytes(), &generated))
 	if want := map[string]string{"owner": "no"}; !maps.Equal(generated.Annotations, want) {
 		t.Errorf("annotations = %v, want %v", generated.Annotations, want)
 	}
 
 	file := filepath.Join(testenv.Dir(t), "plan.yaml")
-	kmstest.Must(t, os.WriteFile(file, run.stdout.Bytes(), 0o600))
+	must.Succeed(t, os.WriteFile(file, run.stdout.Bytes(), 0o600))
 	_, err := kubectl.Run(t.Context(), "apply", "-f", filepath.Dir(file))
-	kmstest.Must(t, err)
+	must.Succeed(t, err)
 	f.WaitForStatus(plan, func(g gomega.Gomega, s v1alpha1.KMSRotationPlanStatus) {
 		g.Expect(managertest.ConditionState(s, v1alpha1.ConditionRetired)).To(gomega.Equal("False "+assess.ReasonApproved), "%v", s.Conditions)
 	})
 	configPath := inMemory.Provider.Files.Config
 	config := regexp.MustCompile(`(retiredBefore\W+)1`).ReplaceAllString(kmstest.ReadFile(t, configPath), "${1}2")
-	kmstest.Must(t, os.WriteFile(configPath, []byte(config), 0o600))
+	must.Succeed(t, os.WriteFile(configPath, []byte(config), 0o600))
 	for _, n := range c.Nodes {
-		kmstest.Must(t, n.Provider.Stop())
+		must.Succeed(t, n.Provider.Stop())
 		kmstest.MustRunCommand(t, n.Provider, 0, "retire-versions", "--apply", "--plan", file, "--restart=false")
-		kmstest.Must(t, n.Provider.Start(t.Context()))
+		must.Succeed(t, n.Provider.Start(t.Context()))
 		kmstest.WaitForReady(t, n.Provider)
 		kmstest.AssertDecrypt(t, n.Provider, oldSeed, codes.NotFound)
 	}

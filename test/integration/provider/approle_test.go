@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/grpc/codes"
 
+	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/internal/testutil/poll"
 	"github.com/baokms/baokms/test/framework"
 	"github.com/baokms/baokms/test/framework/kmstest"
@@ -27,7 +28,7 @@ func appRoleFields(secretIDFile string) map[string]any {
 func startWithSecretID(t *testing.T, bao *framework.OpenBao, secretID string) (*framework.Provider, string) {
 	t.Helper()
 	file := filepath.Join(testenv.Dir(t), "secret-id")
-	must(t, os.WriteFile(file, []byte(secretID), 0o600))
+	must.Succeed(t, os.WriteFile(file, []byte(secretID), 0o600))
 	fields := appRoleFields(file)
 	fields["server.bindSocket"] = "atStart"
 	files := testenv.ProviderFiles(t, bao, framework.ProviderConfig{Fields: fields})
@@ -38,9 +39,9 @@ func startWithSecretID(t *testing.T, bao *framework.OpenBao, secretID string) (*
 func TestAppRoleReplicasInMemoryMode(t *testing.T) {
 	t.Parallel()
 	bao := kmstest.StartOpenBao(t)
-	must(t, bao.EnableAppRole(t.Context(), nil))
+	must.Succeed(t, bao.EnableAppRole(t.Context(), nil))
 	file := filepath.Join(testenv.Dir(t), "secret-id")
-	must(t, bao.WriteSecretID(t.Context(), file, nil))
+	must.Succeed(t, bao.WriteSecretID(t.Context(), file, nil))
 	fields := appRoleFields(file)
 	fields["state.mode"], fields["state.path"], fields["auth.namespace"] = "memory", nil, "root"
 	first := testenv.Provider(t, bao, framework.ProviderConfig{Fields: fields})
@@ -61,11 +62,11 @@ func TestAppRoleRecoversFromRejection(t *testing.T) {
 	const secretID = "secret-id-from-a-later-snapshot"
 	bao := kmstest.StartOpenBao(t)
 	ciphertext := kmstest.EncryptSeed(t, testenv.Provider(t, bao, framework.ProviderConfig{}))
-	must(t, bao.EnableAppRole(t.Context(), nil))
+	must.Succeed(t, bao.EnableAppRole(t.Context(), nil))
 	p, _ := startWithSecretID(t, bao, secretID)
 	poll.Until(t, "the login to be rejected", func() bool { return strings.Contains(p.Logs(), "OpenBao rejected") })
 
-	must(t, bao.Root().Do(t.Context(), http.MethodPost, framework.AppRoleMount+"/role/"+framework.JWTRole+"/custom-secret-id",
+	must.Succeed(t, bao.Root().Do(t.Context(), http.MethodPost, framework.AppRoleMount+"/role/"+framework.JWTRole+"/custom-secret-id",
 		map[string]any{"secret_id": secretID}, nil))
 	kmstest.WaitForReady(t, p)
 	kmstest.AssertDecrypt(t, p, ciphertext, codes.OK)
@@ -75,18 +76,18 @@ func TestAppRoleRecoversFromRejection(t *testing.T) {
 func TestAppRoleLockoutIsExplained(t *testing.T) {
 	t.Parallel()
 	bao := kmstest.StartOpenBao(t)
-	must(t, bao.EnableAppRole(t.Context(), nil))
+	must.Succeed(t, bao.EnableAppRole(t.Context(), nil))
 	setLockout := func(enabled bool) {
-		must(t, bao.Root().Do(t.Context(), http.MethodPost, "sys/"+framework.AppRoleMount+"/tune",
+		must.Succeed(t, bao.Root().Do(t.Context(), http.MethodPost, "sys/"+framework.AppRoleMount+"/tune",
 			map[string]any{"user_lockout_config": map[string]any{"lockout_disable": !enabled, "lockout_threshold": "1"}}, nil))
 	}
 	setLockout(true)
 	p, file := startWithSecretID(t, bao, "invalid")
 	poll.Until(t, "the login to be rejected", func() bool { return strings.Contains(p.Logs(), "OpenBao rejected") })
 
-	must(t, bao.WriteSecretID(t.Context(), file, nil))
+	must.Succeed(t, bao.WriteSecretID(t.Context(), file, nil))
 	result, err := kmstest.RunCommand(t.Context(), p, "doctor")
-	must(t, err)
+	must.Succeed(t, err)
 	if check := result.Check("auth.login"); !strings.Contains(check.Message, "locked out") {
 		t.Errorf("doctor reported %+v, want the lockout", check)
 	}

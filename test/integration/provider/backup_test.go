@@ -19,6 +19,7 @@ import (
 	kmsapi "k8s.io/kms/apis/v2"
 
 	"github.com/baokms/baokms/internal/evidence"
+	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/internal/testutil/poll"
 	"github.com/baokms/baokms/test/framework"
 	"github.com/baokms/baokms/test/framework/kmstest"
@@ -51,20 +52,20 @@ func (f *backupFixture) storeSecret(name string, seed *kmsapi.DecryptRequest) {
 	message, err := proto.Marshal(&kmsv2.EncryptedObject{
 		EncryptedData: []byte(name), KeyID: seed.KeyId, EncryptedDEKSource: seed.Ciphertext, Annotations: seed.Annotations,
 	})
-	kmstest.Must(f.t, err)
-	kmstest.Must(f.t, f.Etcd.Put(f.t.Context(), "/registry/secrets/default/"+name, append([]byte("k8s:enc:kms:v2:kms:"), message...)))
+	must.Succeed(f.t, err)
+	must.Succeed(f.t, f.Etcd.Put(f.t.Context(), "/registry/secrets/default/"+name, append([]byte("k8s:enc:kms:v2:kms:"), message...)))
 }
 
 // callKeyAPI sends a request to a path below the Transit key and returns the response.
 func (f *backupFixture) callKeyAPI(method, path string, body any) (response json.RawMessage) {
 	f.t.Helper()
-	kmstest.Must(f.t, f.OpenBao.Root().Do(f.t.Context(), method, f.OpenBao.Mount()+"/keys/"+f.OpenBao.Key()+path, body, &response))
+	must.Succeed(f.t, f.OpenBao.Root().Do(f.t.Context(), method, f.OpenBao.Mount()+"/keys/"+f.OpenBao.Key()+path, body, &response))
 	return response
 }
 
 func (f *backupFixture) writeKeyFile(content []byte) (flag string) {
 	path := filepath.Join(f.t.TempDir(), "key.json")
-	kmstest.Must(f.t, os.WriteFile(path, content, 0o600))
+	must.Succeed(f.t, os.WriteFile(path, content, 0o600))
 	return "--key-metadata=" + path
 }
 
@@ -113,7 +114,7 @@ func TestBackupCheckDecryptsEachSeed(t *testing.T) {
 	corrupt := proto.CloneOf(f.seed)
 	copy(corrupt.Ciphertext[len("vault:v1:"):], bytes.Repeat([]byte("A"), 16))
 	f.storeSecret("c", corrupt)
-	kmstest.Must(t, f.Etcd.Compact(t.Context()))
+	must.Succeed(t, f.Etcd.Compact(t.Context()))
 	f.assertCheck(0, "", f.metadataFlag(), "--key-metadata="+f.provider.Files.Config)
 	for _, problem := range f.assertCheck(4, evidence.KeyRejected, f.socketFlag()).Problems {
 		if strings.Join(problem.Objects, " ") != "default/c" {
@@ -122,7 +123,7 @@ func TestBackupCheckDecryptsEachSeed(t *testing.T) {
 	}
 
 	f.storeSecret("c", f.seed)
-	kmstest.Must(t, f.Etcd.Compact(t.Context()))
+	must.Succeed(t, f.Etcd.Compact(t.Context()))
 	f.callKeyAPI(http.MethodDelete, "/soft-delete", nil)
 	f.assertCheck(4, evidence.KeyRejected, f.socketFlag())
 	f.assertCheck(4, evidence.KeyUnusable, f.metadataFlag())
@@ -149,14 +150,14 @@ func TestBackupCheckFailsForDeletedKey(t *testing.T) {
 	t.Parallel()
 	f := newBackupFixture(t)
 	created := time.Now().Unix()
-	kmstest.Must(t, f.OpenBao.DeleteKey(t.Context(), f.OpenBao.Key()))
+	must.Succeed(t, f.OpenBao.DeleteKey(t.Context(), f.OpenBao.Key()))
 	poll.Until(t, "the report to show the deletion", func() bool { return bytes.Contains(f.readReport(), []byte("transit_key_missing")) })
 	f.assertCheck(4, evidence.KeyRejected, f.socketFlag())
 	f.assertCheck(4, evidence.KeyUnusable, f.writeKeyFile(f.readReport()))
 
 	// A key ID includes the creation time in seconds.
 	poll.Until(t, "the next second", func() bool { return time.Now().Unix() > created })
-	kmstest.Must(t, f.OpenBao.CreateKey(t.Context(), f.OpenBao.Key(), nil))
+	must.Succeed(t, f.OpenBao.CreateKey(t.Context(), f.OpenBao.Key(), nil))
 	f.assertCheck(4, evidence.KeyRejected, f.socketFlag())
 	f.assertCheck(4, evidence.KeyUnusable, f.metadataFlag(), f.writeKeyFile(f.readReport()))
 	f.assertCheck(4, evidence.KeyReplaced, f.metadataFlag(), "--key-metadata="+f.provider.Files.Config)
@@ -169,9 +170,9 @@ func (f *backupFixture) readReport() []byte {
 	}
 	client := http.Client{Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}}
 	response, err := client.Get("http://node/v1/report")
-	kmstest.Must(f.t, err)
+	must.Succeed(f.t, err)
 	defer response.Body.Close()
 	body, err := io.ReadAll(response.Body)
-	kmstest.Must(f.t, err)
+	must.Succeed(f.t, err)
 	return body
 }

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 	kmsapi "k8s.io/kms/apis/v2"
 
+	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/internal/testutil/poll"
 	"github.com/baokms/baokms/test/framework"
 	"github.com/baokms/baokms/test/framework/kmstest"
@@ -26,7 +27,7 @@ func startLookalikes(t *testing.T) (own, foreign *framework.OpenBao) {
 	t.Helper()
 	own = kmstest.StartOpenBao(t)
 	foreign = testenv.OpenBao(t, framework.OpenBaoOptions{CA: own.CA(), Mount: own.Mount(), Key: own.Key()})
-	must(t, foreign.TrustIssuers(t.Context(), own.Issuer()))
+	must.Succeed(t, foreign.TrustIssuers(t.Context(), own.Issuer()))
 	poll.Until(t, "both keys to be created in the same second", func() bool { return recreateKey(t, own) == recreateKey(t, foreign) })
 	return own, foreign
 }
@@ -34,12 +35,12 @@ func startLookalikes(t *testing.T) (own, foreign *framework.OpenBao) {
 // recreateKey replaces the Transit key and returns its new creation time.
 func recreateKey(t *testing.T, bao *framework.OpenBao) int64 {
 	t.Helper()
-	must(t, bao.DeleteKey(t.Context(), bao.Key()))
-	must(t, bao.CreateKey(t.Context(), bao.Key(), nil))
+	must.Succeed(t, bao.DeleteKey(t.Context(), bao.Key()))
+	must.Succeed(t, bao.CreateKey(t.Context(), bao.Key(), nil))
 	var key struct {
 		Data struct{ Keys map[string]int64 }
 	}
-	must(t, bao.Root().Do(t.Context(), http.MethodGet, bao.Mount()+"/keys/"+bao.Key(), nil, &key))
+	must.Succeed(t, bao.Root().Do(t.Context(), http.MethodGet, bao.Mount()+"/keys/"+bao.Key(), nil, &key))
 	return key.Data.Keys["1"]
 }
 
@@ -131,16 +132,16 @@ func TestForeignOpenBao(t *testing.T) {
 	t.Run("restart with state", func(t *testing.T) {
 		e := testenv.Proxy(t, own.CA(), framework.ForwardTo(own))
 		files := configure(t, "", e.Address())
-		must(t, start(t, files).Stop())
+		must.Succeed(t, start(t, files).Stop())
 		e.SetHandler(framework.ForwardTo(foreign))
 		p := start(t, files)
 		e.SetHandler(framework.ForwardTo(own))
 		assertRecovers(t, p)
 
 		// A canary file that can be neither read nor replaced does not block the provider.
-		must(t, p.Stop())
-		must(t, os.Remove(files.State+".canary"))
-		must(t, os.Mkdir(files.State+".canary", 0o700))
+		must.Succeed(t, p.Stop())
+		must.Succeed(t, os.Remove(files.State+".canary"))
+		must.Succeed(t, os.Mkdir(files.State+".canary", 0o700))
 		assertRecovers(t, start(t, files))
 	})
 	t.Run("first start without a majority", func(t *testing.T) {
@@ -153,7 +154,7 @@ func TestForeignOpenBao(t *testing.T) {
 		p := start(t, configure(t, "", foreign.Address(), own.Address(), testenv.Proxy(t, own.CA(), framework.ForwardTo(own)).Address()))
 		assertRecovers(t, p)
 		result, err := kmstest.RunCommand(t.Context(), p, "doctor")
-		must(t, err)
+		must.Succeed(t, err)
 		check := result.Check("transit.roundtrip")
 		if check.Reason != "endpoint_unverified" || !strings.Contains(check.Message, strings.TrimPrefix(foreign.Address(), "https://")) {
 			t.Errorf("doctor reported %+v, want the foreign address", check)
@@ -161,7 +162,7 @@ func TestForeignOpenBao(t *testing.T) {
 	})
 	t.Run("first start with a pin", func(t *testing.T) {
 		result, err := kmstest.RunCommand(t.Context(), oracle, "doctor")
-		must(t, err)
+		must.Succeed(t, err)
 		accessor := regexp.MustCompile(`transit_\w+`).FindString(result.Check("transit.roundtrip").Message)
 		e := testenv.Proxy(t, own.CA(), framework.RespondWithStatus(502))
 		p := start(t, configure(t, accessor, foreign.Address(), e.Address()))
@@ -203,7 +204,7 @@ func TestRemovedPeerDoesNotHideRaisedMinimum(t *testing.T) {
 	t.Parallel()
 	cluster := testenv.OpenBaoCluster(t, framework.OpenBaoOptions{})
 	leader, err := cluster.Leader(t.Context())
-	must(t, err)
+	must.Succeed(t, err)
 	peer := cluster.Nodes()[0]
 	if peer == leader {
 		peer = cluster.Nodes()[1]
@@ -211,10 +212,10 @@ func TestRemovedPeerDoesNotHideRaisedMinimum(t *testing.T) {
 	// The leader becomes reachable only after startup, so that the provider prefers the peer.
 	active := testenv.Proxy(t, leader.CA(), framework.RespondWithStatus(502))
 	p := testenv.Provider(t, leader, framework.ProviderConfig{Fields: map[string]any{"openbao.address": []string{peer.Address(), active.Address()}}})
-	must(t, cluster.RemovePeer(t.Context(), peer))
+	must.Succeed(t, cluster.RemovePeer(t.Context(), peer))
 	_, err = leader.Rotate(t.Context(), leader.Key())
-	must(t, err)
-	must(t, leader.ConfigureKey(t.Context(), leader.Key(), map[string]any{"min_encryption_version": 2, "min_decryption_version": 2}))
+	must.Succeed(t, err)
+	must.Succeed(t, leader.ConfigureKey(t.Context(), leader.Key(), map[string]any{"min_encryption_version": 2, "min_decryption_version": 2}))
 	active.SetHandler(framework.ForwardTo(leader))
 	kmstest.WaitForHealthz(t, p, "versions_blocked")
 	assertOnlyOwnKeyIsUsed(t, p, testenv.Provider(t, leader, framework.ProviderConfig{}))

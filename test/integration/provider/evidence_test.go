@@ -13,6 +13,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
+	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/test/framework"
 	"github.com/baokms/baokms/test/framework/testenv"
 )
@@ -27,12 +28,12 @@ func TestEvidenceAuthenticatesToEtcd(t *testing.T) {
 	etcd := startEtcdWithAuth(t, ca)
 	issue := func(ca *framework.CA, name string) []string {
 		pair, err := ca.Issue(name, framework.CertRequest{CommonName: name})
-		must(t, err)
+		must.Succeed(t, err)
 		return []string{"--cert", pair.CertFile, "--key", pair.KeyFile}
 	}
 	root, guest, trust := issue(ca, "root"), issue(ca, "guest"), "--cacert="+ca.CertFile()
 	passwordFile := filepath.Join(t.TempDir(), "password")
-	must(t, os.WriteFile(passwordFile, []byte(etcdPassword+"\n"), 0o600))
+	must.Succeed(t, os.WriteFile(passwordFile, []byte(etcdPassword+"\n"), 0o600))
 	for name, c := range map[string]struct {
 		flags             []string
 		password, wantErr string
@@ -62,15 +63,15 @@ func TestEvidenceAuthenticatesToEtcd(t *testing.T) {
 func startEtcdWithAuth(t *testing.T, ca *framework.CA) *framework.Etcd {
 	etcd := testenv.Etcd(t, framework.EtcdOptions{CA: ca})
 	files, err := ca.Issue("setup", framework.CertRequest{CommonName: "root"})
-	must(t, err)
+	must.Succeed(t, err)
 	pair, err := tls.LoadX509KeyPair(files.CertFile, files.KeyFile)
-	must(t, err)
+	must.Succeed(t, err)
 	client, err := clientv3.New(clientv3.Config{
 		Endpoints: []string{etcd.Endpoint()},
 		TLS:       &tls.Config{RootCAs: ca.Pool(), Certificates: []tls.Certificate{pair}},
 		Logger:    zap.NewNop(),
 	})
-	must(t, err)
+	must.Succeed(t, err)
 	defer client.Close()
 	g, ctx := gomega.NewWithT(t), t.Context()
 	g.Expect(client.Put(ctx, "/registry/secrets/default/a", "k8s:enc:aescbc:v1:key:data")).Error().To(gomega.Succeed())

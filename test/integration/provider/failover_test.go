@@ -6,6 +6,7 @@ import (
 	"google.golang.org/grpc/codes"
 	kmsapi "k8s.io/kms/apis/v2"
 
+	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/test/framework"
 	"github.com/baokms/baokms/test/framework/kmstest"
 	"github.com/baokms/baokms/test/framework/testenv"
@@ -15,7 +16,7 @@ func TestRotationAfterLeaderFailover(t *testing.T) {
 	t.Parallel()
 	cluster := testenv.OpenBaoCluster(t, framework.OpenBaoOptions{})
 	leader, err := cluster.Leader(t.Context())
-	must(t, err)
+	must.Succeed(t, err)
 	var addresses []string
 	for _, server := range cluster.Nodes() {
 		addresses = append(addresses, server.Address())
@@ -25,11 +26,11 @@ func TestRotationAfterLeaderFailover(t *testing.T) {
 	before := kmstest.EncryptSeed(t, p)
 
 	leader.Kill()
-	must(t, cluster.WaitStable(t.Context()))
+	must.Succeed(t, cluster.WaitStable(t.Context()))
 	leader, err = cluster.Leader(t.Context())
-	must(t, err)
+	must.Succeed(t, err)
 	version, err := leader.Rotate(t.Context(), leader.Key())
-	must(t, err)
+	must.Succeed(t, err)
 	kmstest.WaitForActiveVersion(t, p, version)
 	after := kmstest.EncryptSeed(t, p)
 	if after.KeyId == before.KeyId {

@@ -24,6 +24,7 @@ import (
 	"github.com/baokms/baokms/internal/policy"
 	"github.com/baokms/baokms/internal/provider/config"
 	"github.com/baokms/baokms/internal/provider/observe/canarytest"
+	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/internal/testutil/poll"
 	"github.com/baokms/baokms/test/conformance/interpose"
 	"github.com/baokms/baokms/test/framework"
@@ -125,8 +126,8 @@ func newCanaryFixture(t *testing.T, method string) *canaryFixture {
 	if method == config.MethodAppRole {
 		c.credentialFile = filepath.Join(testenv.Dir(t), "secret-id")
 		c.writeCredential = func() error { return c.openBao.WriteSecretID(c.t.Context(), c.credentialFile, nil) }
-		must(t, c.openBao.EnableAppRole(t.Context(), nil))
-		must(t, c.writeCredential())
+		must.Succeed(t, c.openBao.EnableAppRole(t.Context(), nil))
+		must.Succeed(t, c.writeCredential())
 		maps.Copy(fields, map[string]any{
 			"auth.method": method, "auth.jwt.mountPath": nil, "auth.jwt.role": nil, "auth.jwt.jwtFile": nil,
 			"auth.approle.mountPath": framework.AppRoleMount, "auth.approle.roleId": framework.JWTRole,
@@ -142,7 +143,7 @@ func newCanaryFixture(t *testing.T, method string) *canaryFixture {
 	kmstest.WaitForReady(t, c.provider)
 	var err error
 	c.encrypted, err = c.kms.Encrypt(t.Context(), &kmsapi.EncryptRequest{Plaintext: []byte(canaryPlaintext), Uid: canaryUID})
-	must(t, err)
+	must.Succeed(t, err)
 	return c
 }
 

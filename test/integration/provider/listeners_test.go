@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 	kmsapi "k8s.io/kms/apis/v2"
 
+	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/internal/testutil/poll"
 	"github.com/baokms/baokms/internal/testutil/prereq"
 	"github.com/baokms/baokms/test/framework"
@@ -37,20 +38,20 @@ func testListenerRecovery(t *testing.T, reportGID int) {
 	var blockers []net.Listener
 	for _, address := range []string{files.MetricsAddress, files.HealthAddress} {
 		blocker, err := net.Listen("tcp", address)
-		must(t, err)
+		must.Succeed(t, err)
 		defer blocker.Close()
 		blockers = append(blockers, blocker)
 	}
-	must(t, os.Remove(filepath.Dir(files.ReportSocket)))
+	must.Succeed(t, os.Remove(filepath.Dir(files.ReportSocket)))
 	p := testenv.StartProvider(t, framework.ProviderOptions{Files: files})
 	if _, err := kmstest.NewClient(t, p).Encrypt(t.Context(), &kmsapi.EncryptRequest{Plaintext: []byte("a seed")}); err != nil {
 		t.Errorf("Encrypt: %v", err)
 	}
 
 	for _, blocker := range blockers {
-		must(t, blocker.Close())
+		must.Succeed(t, blocker.Close())
 	}
-	must(t, os.Mkdir(filepath.Dir(files.ReportSocket), 0o700))
+	must.Succeed(t, os.Mkdir(filepath.Dir(files.ReportSocket), 0o700))
 	kmstest.WaitForReady(t, p)
 	poll.UntilSuccess(t, "the report socket to be created", func() error {
 		var report, kms unix.Stat_t
@@ -64,7 +65,7 @@ func testListenerRecovery(t *testing.T, reportGID int) {
 		t.Error("the failure counter of the health listener is 0")
 	}
 
-	must(t, os.Remove(files.Socket))
+	must.Succeed(t, os.Remove(files.Socket))
 	poll.UntilSuccess(t, "the KMS socket to be re-created", func() error {
 		if _, err := kmstest.NewClient(t, p).Status(t.Context(), &kmsapi.StatusRequest{}); err != nil {
 			return err

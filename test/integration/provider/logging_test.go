@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 	kmsapi "k8s.io/kms/apis/v2"
 
+	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/internal/testutil/poll"
 	"github.com/baokms/baokms/test/framework"
 	"github.com/baokms/baokms/test/framework/kmstest"
@@ -31,7 +32,7 @@ func TestLoggingDoesNotBlock(t *testing.T) {
 		files := testenv.ProviderFiles(t, bao, framework.ProviderConfig{Fields: map[string]any{"logging.level": "debug"}})
 		cmd := exec.Command(testenv.Binaries(t).Provider, "serve", "--config", files.Config)
 		cmd.Stderr = log
-		must(t, cmd.Start())
+		must.Succeed(t, cmd.Start())
 		t.Cleanup(func() { _ = cmd.Process.Kill() })
 		p := &framework.Provider{Files: files}
 		kmstest.WaitForReady(t, p)
@@ -39,12 +40,12 @@ func TestLoggingDoesNotBlock(t *testing.T) {
 	}
 	stop := func(t *testing.T, cmd *exec.Cmd) {
 		t.Helper()
-		must(t, cmd.Process.Signal(syscall.SIGTERM))
+		must.Succeed(t, cmd.Process.Signal(syscall.SIGTERM))
 		exited := make(chan error, 1)
 		go func() { exited <- cmd.Wait() }()
 		select {
 		case err := <-exited:
-			must(t, err)
+			must.Succeed(t, err)
 		case <-time.After(poll.Timeout):
 			t.Error("the provider did not exit after SIGTERM")
 		}
@@ -52,10 +53,10 @@ func TestLoggingDoesNotBlock(t *testing.T) {
 
 	t.Run("closed pipe", func(t *testing.T) {
 		reader, log, err := os.Pipe()
-		must(t, err)
-		must(t, reader.Close())
+		must.Succeed(t, err)
+		must.Succeed(t, reader.Close())
 		cmd, kms := start(t, log)
-		must(t, log.Close())
+		must.Succeed(t, log.Close())
 		if _, err := kms.Encrypt(t.Context(), &kmsapi.EncryptRequest{Plaintext: []byte("a seed")}); err != nil {
 			t.Errorf("Encrypt: %v", err)
 		}
@@ -64,15 +65,15 @@ func TestLoggingDoesNotBlock(t *testing.T) {
 
 	t.Run("full pipe", func(t *testing.T) {
 		reader, log, err := os.Pipe()
-		must(t, err)
+		must.Succeed(t, err)
 		defer reader.Close()
 		// Fill the pipe so that the first log write blocks.
 		size, err := unix.FcntlInt(log.Fd(), unix.F_SETPIPE_SZ, 4096)
-		must(t, err)
+		must.Succeed(t, err)
 		_, err = log.Write(append(bytes.Repeat([]byte("x"), size-1), '\n'))
-		must(t, err)
+		must.Succeed(t, err)
 		cmd, kms := start(t, log)
-		must(t, log.Close())
+		must.Succeed(t, log.Close())
 		for range 1500 {
 			if _, err := kms.Status(t.Context(), &kmsapi.StatusRequest{}); err != nil {
 				t.Fatalf("Status: %v", err)

@@ -8,10 +8,7 @@ package provider
 import (
 	"testing"
 
-	"github.com/baokms/baokms/test/framework/kmstest"
 	"github.com/baokms/baokms/test/framework/testenv"
 )
 
 func TestMain(m *testing.M) { testenv.Main(m, 4) }
-
-var must = kmstest.Must

@@ -16,6 +16,7 @@ import (
 
 	"github.com/baokms/baokms/internal/provider/cli/retire"
 	"github.com/baokms/baokms/internal/provider/config"
+	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/internal/testutil/prereq"
 	"github.com/baokms/baokms/test/framework/kmstest"
 	"github.com/baokms/baokms/test/framework/testenv"
@@ -29,11 +30,11 @@ func TestRestartStaticPodAsRoot(t *testing.T) {
 	prereq.RequireRoot(t, "run retire-versions --restart")
 	s := newRetirementFixture(t)
 	p := s.provider
-	must(t, p.Start(t.Context()))
+	must.Succeed(t, p.Start(t.Context()))
 	dir := testenv.Dir(t)
 	manifest, movedManifest := filepath.Join(dir, "manifests", "bao-kms-provider.yaml"), filepath.Join(dir, "bao-kms-provider.yaml.stopped")
-	must(t, os.Mkdir(filepath.Dir(manifest), 0o700))
-	must(t, os.WriteFile(manifest, []byte("the pod"), 0o600))
+	must.Succeed(t, os.Mkdir(filepath.Dir(manifest), 0o700))
+	must.Succeed(t, os.WriteFile(manifest, []byte("the pod"), 0o600))
 
 	// Simulate the kubelet: run the provider while the manifest exists.
 	stopKubelet, kubeletErr := make(chan struct{}), make(chan error, 1)
@@ -62,7 +63,7 @@ func TestRestartStaticPodAsRoot(t *testing.T) {
 	}()
 
 	loaded, err := config.Load(p.Files.Config)
-	must(t, err)
+	must.Succeed(t, err)
 	restart := func(args ...string) (string, error) {
 		var out bytes.Buffer
 		node := retire.Node{Executable: testenv.Binaries(t).Provider, Config: loaded, Manifest: manifest, Log: &out}
@@ -82,7 +83,7 @@ func TestRestartStaticPodAsRoot(t *testing.T) {
 	if out, err := restart(kmstest.ApplyArgs(&stale, request...)...); err == nil || !strings.Contains(out, "plan_stale") {
 		t.Errorf("Restart() with a stale plan = %v, want plan_stale:\n%s", err, out)
 	}
-	must(t, os.Rename(manifest, movedManifest)) // simulate a killed run
+	must.Succeed(t, os.Rename(manifest, movedManifest)) // simulate a killed run
 	out, err := restart(s.args...)
 	if err != nil || kmstest.ReadRegistry(t, p).Version(1).State != "removed" {
 		t.Errorf("Restart() = %v, want version 1 removed:\n%s", err, out)
@@ -91,7 +92,7 @@ func TestRestartStaticPodAsRoot(t *testing.T) {
 		t.Errorf("the output asks for a manual start although the provider was restarted:\n%s", out)
 	}
 	close(stopKubelet)
-	must(t, <-kubeletErr)
+	must.Succeed(t, <-kubeletErr)
 }
 
 // newRestartCommand returns a command that runs args, and the directory of a fake
@@ -99,7 +100,7 @@ func TestRestartStaticPodAsRoot(t *testing.T) {
 func (s *retirementFixture) newRestartCommand(t *testing.T, script string, args []string) (*exec.Cmd, string) {
 	t.Helper()
 	dir := testenv.Dir(t)
-	must(t, os.WriteFile(filepath.Join(dir, "systemctl"), []byte("#!/bin/sh\n"+script+"\n: >$1\nexit 1\n"), 0o700))
+	must.Succeed(t, os.WriteFile(filepath.Join(dir, "systemctl"), []byte("#!/bin/sh\n"+script+"\n: >$1\nexit 1\n"), 0o700))
 	cmd := exec.CommandContext(t.Context(), s.provider.Binary(), append(args, "--config", s.provider.Files.Config)...)
 	cmd.Dir, cmd.Env = dir, append(os.Environ(), "PATH="+dir+":"+os.Getenv("PATH"))
 	return cmd, dir
@@ -109,7 +110,7 @@ func TestRestartValidatesBeforeStoppingAsRoot(t *testing.T) {
 	t.Parallel()
 	prereq.RequireRoot(t, "run retire-versions --restart")
 	s := newRetirementFixture(t)
-	must(t, s.provider.Start(t.Context()))
+	must.Succeed(t, s.provider.Start(t.Context()))
 	assertRejected := func(reason string, extraArgs ...string) {
 		t.Helper()
 		cmd, dir := s.newRestartCommand(t, "", append(append(s.args, "--restart"), extraArgs...))
@@ -122,7 +123,7 @@ func TestRestartValidatesBeforeStoppingAsRoot(t *testing.T) {
 	}
 	wrongHash := "sha256:" + strings.Repeat("0", 64)
 	assertRejected("plan_stale", "--expected-state-hash", wrongHash)
-	must(t, os.WriteFile(s.provider.Files.JWT, []byte("not a JWT"), 0o600))
+	must.Succeed(t, os.WriteFile(s.provider.Files.JWT, []byte("not a JWT"), 0o600))
 	assertRejected("credential_unusable")
 }
 
@@ -135,12 +136,12 @@ func TestRestartSurvivesSignalsAsRoot(t *testing.T) {
 for signal in HUP TERM TERM INT TERM; do kill -$signal $PPID; sleep 0.05; done`
 	cmd, dir := s.newRestartCommand(t, script, append(s.args, "--restart"))
 	terminal, err := cmd.StderrPipe()
-	must(t, err)
-	must(t, cmd.Start())
+	must.Succeed(t, err)
+	must.Succeed(t, cmd.Start())
 	_, err = bufio.NewReader(terminal).ReadString('\n')
-	must(t, err)
-	must(t, terminal.Close())
-	must(t, os.WriteFile(filepath.Join(dir, "closed"), nil, 0o600))
+	must.Succeed(t, err)
+	must.Succeed(t, terminal.Close())
+	must.Succeed(t, os.WriteFile(filepath.Join(dir, "closed"), nil, 0o600))
 	waitErr := cmd.Wait()
 	if _, err := os.Stat(filepath.Join(dir, "start")); err != nil || !cmd.ProcessState.Exited() {
 		t.Errorf("the command ended before it started the provider: %v", waitErr)
@@ -151,7 +152,7 @@ for signal in HUP TERM TERM INT TERM; do kill -$signal $PPID; sleep 0.05; done`
 func TestApplyDryRun(t *testing.T) {
 	t.Parallel()
 	s := newRetirementFixture(t)
-	must(t, s.provider.Start(t.Context()))
+	must.Succeed(t, s.provider.Start(t.Context()))
 	for _, request := range [][]string{{"retire-versions", "--before-version", "2"}, {"restore-versions", "--versions", "1"}} {
 		plan := kmstest.PlanChange(t, s.provider, request...)
 		dryRun := append(kmstest.ApplyArgs(plan, request...), "--dry-run")

@@ -12,6 +12,7 @@ import (
 	"github.com/baokms/baokms/api/retirement"
 	"github.com/baokms/baokms/internal/planfile"
 	"github.com/baokms/baokms/internal/provider/config"
+	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/internal/testutil/prereq"
 	"github.com/baokms/baokms/test/framework"
 	"github.com/baokms/baokms/test/framework/kmstest"
@@ -28,7 +29,7 @@ func generatePlanFile(t *testing.T, p *framework.Provider) string {
 func writePlanFile(t *testing.T, content string) []string {
 	t.Helper()
 	path := filepath.Join(testenv.Dir(t), "plan.yaml")
-	must(t, os.WriteFile(path, []byte(content), 0o600))
+	must.Succeed(t, os.WriteFile(path, []byte(content), 0o600))
 	return []string{"retire-versions", "--apply", "--plan", path}
 }
 
@@ -40,17 +41,17 @@ func TestApplyPlanFile(t *testing.T) {
 	for range 2 {
 		kmstest.MustRunCommand(t, p, 0, args...)
 	}
-	must(t, p.Start(t.Context()))
+	must.Succeed(t, p.Start(t.Context()))
 	kmstest.AssertDecrypt(t, p, s.oldSeed, codes.NotFound)
 
 	// The file cannot be replayed after a restoration.
 	restore := []string{"restore-versions", "--versions", "1"}
 	kmstest.ApplyChange(t, p, kmstest.PlanChange(t, p, restore...), restore...)
-	must(t, p.Stop())
+	must.Succeed(t, p.Stop())
 	if check := kmstest.MustRunCommand(t, p, 4, args...).Check("plan.reviewed"); check.Reason != "plan_stale" {
 		t.Errorf("replay: got %+v, want plan_stale", check)
 	}
-	must(t, p.Start(t.Context()))
+	must.Succeed(t, p.Start(t.Context()))
 	kmstest.AssertDecrypt(t, p, s.oldSeed, codes.OK)
 }
 
@@ -58,13 +59,13 @@ func TestPlanFileIsValidatedBeforeStoppingAsRoot(t *testing.T) {
 	t.Parallel()
 	prereq.RequireRoot(t, "restart the provider")
 	s := newRetirementFixture(t)
-	must(t, s.provider.Start(t.Context()))
+	must.Succeed(t, s.provider.Start(t.Context()))
 	c, err := config.Load(s.provider.Files.Config)
-	must(t, err)
+	must.Succeed(t, err)
 	file, provider := generatePlanFile(t, s.provider), c.Transit.KeyIDScope.ProviderName
 	forge := func(edit func(*retirement.Node)) string {
 		r, err := planfile.Parse([]byte(file), provider, c.Fingerprint())
-		must(t, err)
+		must.Succeed(t, err)
 		edit(&r.Nodes[0])
 		return kmstest.RenderPlanFile(t, provider, r)
 	}
@@ -88,7 +89,7 @@ func TestPlanFileIsValidatedBeforeStoppingAsRoot(t *testing.T) {
 	assertOutcome(file, 5, "systemctl stop")
 
 	_, err = s.bao.Rotate(t.Context(), s.bao.Key())
-	must(t, err)
+	must.Succeed(t, err)
 	kmstest.WaitForActiveVersion(t, s.provider, 3)
 	assertOutcome(file, 4, "version 3", "--output", "json")
 }
@@ -97,8 +98,8 @@ func TestPlanFileInMemoryMode(t *testing.T) {
 	t.Parallel()
 	bao := kmstest.StartOpenBao(t)
 	_, err := bao.Rotate(t.Context(), bao.Key())
-	must(t, err)
-	must(t, bao.ConfigureKey(t.Context(), bao.Key(), map[string]any{"min_encryption_version": 2}))
+	must.Succeed(t, err)
+	must.Succeed(t, bao.ConfigureKey(t.Context(), bao.Key(), map[string]any{"min_encryption_version": 2}))
 	startProvider := func(retiredBefore int) *framework.Provider {
 		return testenv.Provider(t, bao, framework.ProviderConfig{Fields: map[string]any{
 			"state.mode": "memory", "state.path": nil, "state.retiredBefore": retiredBefore}})
@@ -118,7 +119,7 @@ func TestPlanFileInMemoryMode(t *testing.T) {
 	kmstest.MustRunCommand(t, updated, 0, args...)
 
 	_, err = bao.Rotate(t.Context(), bao.Key())
-	must(t, err)
+	must.Succeed(t, err)
 	if check := kmstest.MustRunCommand(t, updated, 4, args...).Check("plan.reviewed"); check.Reason != "plan_stale" {
 		t.Errorf("after a rotation: got %+v, want plan_stale", check)
 	}

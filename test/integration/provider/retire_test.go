@@ -14,6 +14,7 @@ import (
 
 	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/provider/cli/output"
+	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/test/framework"
 	"github.com/baokms/baokms/test/framework/kmstest"
 	"github.com/baokms/baokms/test/framework/testenv"
@@ -28,7 +29,7 @@ var immediatePromotion = map[string]any{
 func getReportDocument[D report.Document](t *testing.T, p *framework.Provider, path string) *D {
 	t.Helper()
 	code, doc, err := report.Get(t.Context(), p.Files.ReportSocket, path)
-	must(t, err)
+	must.Succeed(t, err)
 	decoded, err := report.Decode[D](doc)
 	if err != nil || code != http.StatusOK {
 		t.Fatalf("GET %s returned %d %s: %v", path, code, doc, err)
@@ -67,7 +68,7 @@ func TestRotationAndRetirement(t *testing.T) {
 	all, offline := c.Nodes, c.Nodes[2]
 	first.MustCreateSecret("before")
 	version1Seed := kmstest.EncryptSeed(t, offline.Provider)
-	must(t, offline.Provider.Stop())
+	must.Succeed(t, offline.Provider.Stop())
 	c.Nodes = all[:2]
 	c.RotateKey(2)
 	c.RotateKey(3, first)
@@ -102,7 +103,7 @@ func TestRotationAndRetirement(t *testing.T) {
 		retireVersions(n, 3, false, 1, 2)
 		kmstest.AssertDecrypt(t, n.Provider, version1Seed, codes.NotFound)
 	}
-	must(t, offline.Provider.Start(t.Context()))
+	must.Succeed(t, offline.Provider.Start(t.Context()))
 	assertEncryptBlocked(offline, "encryption_blocked")
 	kmstest.WaitForActiveVersion(t, offline.Provider, 3)
 	c.AssertSecretsDecryptable(offline)
@@ -110,7 +111,7 @@ func TestRotationAndRetirement(t *testing.T) {
 	c.Nodes = all
 	c.SetMinVersion("decryption", 3)
 	for _, n := range c.Nodes {
-		must(t, n.Provider.Restart(t.Context()))
+		must.Succeed(t, n.Provider.Restart(t.Context()))
 		kmstest.WaitForReady(t, n.Provider)
 	}
 	c.AssertSecretsDecryptable(c.Nodes...)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/identity"
+	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/internal/testutil/poll"
 	"github.com/baokms/baokms/test/framework"
 	"github.com/baokms/baokms/test/framework/kmstest"
@@ -59,7 +60,7 @@ func TestSecretLifecycle(t *testing.T) {
 	var bao struct {
 		ClusterID string `json:"cluster_id"`
 	}
-	must(t, c.OpenBao.Root().Do(t.Context(), http.MethodGet, "sys/health", nil, &bao))
+	must.Succeed(t, c.OpenBao.Root().Do(t.Context(), http.MethodGet, "sys/health", nil, &bao))
 	nodeReport := getReportDocument[report.NodeReport](t, n.Provider, "/v1/report")
 	if got := nodeReport.OpenBaoClusterIDHash; bao.ClusterID == "" || got != identity.Hash(bao.ClusterID) {
 		t.Errorf("OpenBaoClusterIDHash = %q, want the hash of %q", got, bao.ClusterID)

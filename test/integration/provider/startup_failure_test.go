@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	providerstatus "github.com/baokms/baokms/internal/provider/status"
+	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/internal/testutil/poll"
 	"github.com/baokms/baokms/test/framework"
 	"github.com/baokms/baokms/test/framework/kmstest"
@@ -46,7 +47,7 @@ func TestStartupFailures(t *testing.T) {
 		},
 		{name: "CA file", fields: map[string]any{"openbao.caCertFile": "/etc/passwd"}, wantInError: []string{"openbao.caCertFile", "PEM"}},
 		{
-			name: "JWT", corrupt: func(t *testing.T, f framework.ProviderFiles) { must(t, os.Chmod(f.JWT, 0o644)) },
+			name: "JWT", corrupt: func(t *testing.T, f framework.ProviderFiles) { must.Succeed(t, os.Chmod(f.JWT, 0o644)) },
 			wantInError: []string{"auth.jwt.jwtFile", "JWT", "chmod"},
 		},
 		{
@@ -63,7 +64,7 @@ func TestStartupFailures(t *testing.T) {
 		},
 		{
 			name: "socket", corrupt: func(t *testing.T, f framework.ProviderFiles) {
-				must(t, os.WriteFile(f.Socket, []byte("existing data"), 0o600))
+				must.Succeed(t, os.WriteFile(f.Socket, []byte("existing data"), 0o600))
 			},
 			wantInError: []string{"kms.sock", "not a socket"},
 		},
@@ -122,11 +123,11 @@ func TestStartupFailures(t *testing.T) {
 func lockState(t *testing.T, f framework.ProviderFiles) {
 	t.Helper()
 	file, err := os.OpenFile(f.State+".lock", os.O_CREATE|os.O_RDWR, 0o600)
-	must(t, err)
+	must.Succeed(t, err)
 	t.Cleanup(func() { _ = file.Close() })
 	_, err = fmt.Fprintln(file, os.Getpid())
-	must(t, err)
-	must(t, syscall.Flock(int(file.Fd()), syscall.LOCK_EX|syscall.LOCK_NB))
+	must.Succeed(t, err)
+	must.Succeed(t, syscall.Flock(int(file.Fd()), syscall.LOCK_EX|syscall.LOCK_NB))
 }
 
 // snapshotDir returns the mode, inode and content of every file under dir. It omits the lock file,
@@ -134,7 +135,7 @@ func lockState(t *testing.T, f framework.ProviderFiles) {
 func snapshotDir(t *testing.T, dir string) map[string]string {
 	t.Helper()
 	tree := map[string]string{}
-	must(t, filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
+	must.Succeed(t, filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
 		if err != nil || strings.HasSuffix(path, ".lock") {
 			return err
 		}

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 	kmsapi "k8s.io/kms/apis/v2"
 
+	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/internal/testutil/poll"
 	"github.com/baokms/baokms/test/framework"
 	"github.com/baokms/baokms/test/framework/kmstest"
@@ -106,8 +107,8 @@ func TestShutdownDrainsInFlightRequests(t *testing.T) {
 	request := kmstest.EncryptSeed(t, p)
 
 	// Suspend OpenBao to keep the request in flight.
-	must(t, bao.Suspend())
-	resume := sync.OnceFunc(func() { must(t, bao.Resume()) })
+	must.Succeed(t, bao.Suspend())
+	resume := sync.OnceFunc(func() { must.Succeed(t, bao.Resume()) })
 	t.Cleanup(resume)
 
 	decryptErr := make(chan error, 1)

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/baokms/baokms/internal/provider/store"
+	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/internal/testutil/prereq"
 	"github.com/baokms/baokms/test/framework"
 	"github.com/baokms/baokms/test/framework/testenv"
@@ -41,10 +42,10 @@ func TestEncryptChecksDoNotBlockDecrypt(t *testing.T) {
 			restarted := start(t, writeFiles(t, bao))
 			older := waitForEncrypt(t, running)
 			waitForEncrypt(t, restarted)
-			must(t, restarted.Stop())
+			must.Succeed(t, restarted.Stop())
 			newer := rotateAndEncrypt(t, bao)
-			must(t, injectFault(t, bao))
-			must(t, restarted.Start(t.Context()))
+			must.Succeed(t, injectFault(t, bao))
+			must.Succeed(t, restarted.Start(t.Context()))
 
 			for role, p := range map[string]*framework.Provider{
 				"running":     running,
@@ -55,7 +56,7 @@ func TestEncryptChecksDoNotBlockDecrypt(t *testing.T) {
 				t.Run(role, func(t *testing.T) {
 					t.Parallel()
 					waitForDecrypt(t, p, newer)
-					must(t, decrypt(t, p, older))
+					must.Succeed(t, decrypt(t, p, older))
 					if _, err := encrypt(t, p); err == nil {
 						t.Error("Encrypt succeeded despite the failed check")
 					}
@@ -75,19 +76,19 @@ func TestUnwritableStateDoesNotBlockDecrypt(t *testing.T) {
 			if hasState {
 				p := start(t, files)
 				waitForEncrypt(t, p)
-				must(t, p.Stop())
+				must.Succeed(t, p.Stop())
 			}
 			encrypted := rotateAndEncrypt(t, bao)
 			dir := filepath.Dir(files.State)
-			must(t, os.Chmod(dir, 0o500))
-			t.Cleanup(func() { must(t, os.Chmod(dir, 0o700)) })
+			must.Succeed(t, os.Chmod(dir, 0o500))
+			t.Cleanup(func() { must.Succeed(t, os.Chmod(dir, 0o700)) })
 
 			p := startWithoutCapabilities(t, files)
 			waitForDecrypt(t, p, encrypted)
 			if _, err := encrypt(t, p); err == nil {
 				t.Error("Encrypt succeeded although the registry cannot be saved")
 			}
-			must(t, os.Chmod(dir, 0o700))
+			must.Succeed(t, os.Chmod(dir, 0o700))
 			waitForEncrypt(t, p)
 		})
 	}

@@ -16,6 +16,7 @@ import (
 	kmsapi "k8s.io/kms/apis/v2"
 
 	"github.com/baokms/baokms/internal/provider/kms"
+	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/internal/testutil/poll"
 	"github.com/baokms/baokms/test/framework"
 	"github.com/baokms/baokms/test/framework/testenv"
@@ -29,13 +30,6 @@ const plaintext = "a DEK seed"
 type fields = map[string]any
 
 var memoryMode = fields{"state.mode": "memory", "state.path": nil}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
 
 // writeFiles configures a provider that binds its socket immediately.
 func writeFiles(t *testing.T, bao *framework.OpenBao, overrides ...fields) framework.ProviderFiles {
@@ -57,7 +51,7 @@ func start(t *testing.T, files framework.ProviderFiles) *framework.Provider {
 func encrypt(t *testing.T, p *framework.Provider) (*kmsapi.EncryptResponse, error) {
 	t.Helper()
 	client, err := kms.NewClient(p.Files.Socket)
-	must(t, err)
+	must.Succeed(t, err)
 	defer client.Close()
 	return client.Encrypt(t.Context(), "uid", []byte(plaintext))
 }
@@ -65,7 +59,7 @@ func encrypt(t *testing.T, p *framework.Provider) (*kmsapi.EncryptResponse, erro
 func decrypt(t *testing.T, p *framework.Provider, encrypted *kmsapi.EncryptResponse) error {
 	t.Helper()
 	client, err := kms.NewClient(p.Files.Socket)
-	must(t, err)
+	must.Succeed(t, err)
 	defer client.Close()
 	response, err := client.Decrypt(t.Context(), "uid", encrypted)
 	if err == nil && string(response.Plaintext) != plaintext {
@@ -92,10 +86,10 @@ func waitForDecrypt(t *testing.T, p *framework.Provider, encrypted *kmsapi.Encry
 func rotateAndEncrypt(t *testing.T, bao *framework.OpenBao) *kmsapi.EncryptResponse {
 	t.Helper()
 	_, err := bao.Rotate(t.Context(), bao.Key())
-	must(t, err)
+	must.Succeed(t, err)
 	peer := start(t, writeFiles(t, bao, memoryMode))
 	encrypted := waitForEncrypt(t, peer)
-	must(t, peer.Stop())
+	must.Succeed(t, peer.Stop())
 	return encrypted
 }
 
@@ -107,7 +101,7 @@ func newTransport(bao *framework.OpenBao) *http.Transport {
 func startProxy(t *testing.T, bao *framework.OpenBao, intercept func(*http.Response)) fields {
 	t.Helper()
 	target, err := url.Parse(bao.Address())
-	must(t, err)
+	must.Succeed(t, err)
 	proxy := httputil.NewSingleHostReverseProxy(target)
 	proxy.Transport = newTransport(bao)
 	proxy.ModifyResponse = func(r *http.Response) error {
@@ -123,10 +117,10 @@ func startProxy(t *testing.T, bao *framework.OpenBao, intercept func(*http.Respo
 func requestSnapshot(t *testing.T, bao *framework.OpenBao, method string, snapshot []byte) []byte {
 	t.Helper()
 	request, err := http.NewRequestWithContext(t.Context(), method, bao.Address()+"/v1/sys/storage/raft/snapshot", bytes.NewReader(snapshot))
-	must(t, err)
+	must.Succeed(t, err)
 	request.Header.Set("X-Vault-Token", bao.Root().Token())
 	response, err := newTransport(bao).RoundTrip(request)
-	must(t, err)
+	must.Succeed(t, err)
 	defer response.Body.Close()
 	body, err := io.ReadAll(response.Body)
 	if err != nil || response.StatusCode >= http.StatusMultipleChoices {

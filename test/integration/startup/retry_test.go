@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/internal/testutil/poll"
 	"github.com/baokms/baokms/test/framework"
 	"github.com/baokms/baokms/test/framework/testenv"
@@ -27,17 +28,17 @@ func TestStartupKeepsCompletedStepsUnderQuota(t *testing.T) {
 	})
 	// The quota runs out in the middle of startup, regardless of the machine's speed.
 	const quota = "sys/quotas/rate-limit/startup"
-	must(t, bao.Root().Do(t.Context(), http.MethodPost, quota, fields{"path": bao.Mount(), "rate": providerCount, "interval": "1h"}, nil))
+	must.Succeed(t, bao.Root().Do(t.Context(), http.MethodPost, quota, fields{"path": bao.Mount(), "rate": providerCount, "interval": "1h"}, nil))
 	var providers []*framework.Provider
 	for range providerCount {
 		providers = append(providers, start(t, writeFiles(t, bao, memoryMode, proxy,
 			fields{"logging.level": "debug", "bootstrap.retryInterval": "200ms", "status.probeInterval": "1h", "status.statusMaxStaleness": "4h"})))
 	}
 	poll.Until(t, "the providers have retried", func() bool { return rejected.Load() >= 3*providerCount })
-	must(t, bao.Root().Do(t.Context(), http.MethodDelete, quota, nil, nil))
+	must.Succeed(t, bao.Root().Do(t.Context(), http.MethodDelete, quota, nil, nil))
 	for _, p := range providers {
-		must(t, p.WaitServing(t.Context()))
-		must(t, p.Stop())
+		must.Succeed(t, p.WaitServing(t.Context()))
+		must.Succeed(t, p.Stop())
 		// The proxy also sees hedged copies of slow requests, so count the logged requests instead.
 		// Key verification reads the key a second time before the first round trip.
 		for operation, limit := range map[string]int{"transit_metadata_read": 2, "transit_disable_upsert_read": 1} {
@@ -66,7 +67,7 @@ func TestExitMessageNamesCurrentFailure(t *testing.T) {
 	})
 	p := start(t, writeFiles(t, bao, proxy, fields{"server.bindSocket": "afterProbes", "bootstrap.graceTimeout": "20s"}))
 	code, err := p.Wait(t.Context())
-	must(t, err)
+	must.Succeed(t, err)
 	if message := framework.LastLines(p.Logs(), 1); code != 5 || !strings.Contains(message, "startup: deep_probe_") {
 		t.Errorf("got exit code %d and %q, want 5 and a deep probe failure", code, message)
 	}

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/internal/testutil/poll"
 	"github.com/baokms/baokms/test/framework"
 	"github.com/baokms/baokms/test/framework/testenv"
@@ -34,11 +35,11 @@ func TestInitPinsIdentity(t *testing.T) {
 		t.Fatalf("the generated configuration is invalid: %v\n%s", err, output)
 	}
 	original, err := os.ReadFile(path)
-	must(t, err)
+	must.Succeed(t, err)
 	for _, mode := range []string{"file", "memory"} {
 		for _, value := range []string{"my-instance", "my-mount", "my-key", "my-provider", "my-cluster", "my-mount-id", "my-lineage"} {
 			mistyped := strings.ReplaceAll(string(original), value+`"`, value+`x"`) + "state: {mode: " + mode + "}\n"
-			must(t, os.WriteFile(path, []byte(mistyped), 0o600))
+			must.Succeed(t, os.WriteFile(path, []byte(mistyped), 0o600))
 			if output, err := run("config", "--config", path); err == nil || !bytes.Contains(output, []byte("transit.fingerprint")) {
 				t.Errorf("%s mode with a typo in %s: got %v, want a fingerprint error\n%s", mode, value, err, output)
 			}
@@ -80,7 +81,7 @@ func TestRollbackStopsEncryptUntilRestore(t *testing.T) {
 	if _, err := encrypt(t, p); err == nil {
 		t.Fatal("Encrypt succeeded despite evidence of a rollback")
 	}
-	must(t, decrypt(t, p, beforeEvidence))
+	must.Succeed(t, decrypt(t, p, beforeEvidence))
 
 	requestSnapshot(t, bao, http.MethodPost, current)
 	afterRestore := waitForEncrypt(t, p)
@@ -99,7 +100,7 @@ func TestRestartHonorsActivationDelay(t *testing.T) {
 		r.Header.Set("Date", time.Now().Add(time.Duration(elapsed.Load())).UTC().Format(http.TimeFormat))
 	})
 	_, err := bao.Rotate(t.Context(), bao.Key())
-	must(t, err)
+	must.Succeed(t, err)
 	files := writeFiles(t, bao, memoryMode, proxy, fields{"rotation.activationDelay": "24h"})
 	for age, prefix := range map[time.Duration]string{65 * time.Second: "vault:v1:", 23 * time.Hour: "vault:v1:", 24 * time.Hour: "vault:v2:"} {
 		elapsed.Store(int64(age))
@@ -107,6 +108,6 @@ func TestRestartHonorsActivationDelay(t *testing.T) {
 		if got := waitForEncrypt(t, p).Ciphertext; !bytes.HasPrefix(got, []byte(prefix)) {
 			t.Errorf("%v after the rotation, the ciphertext starts with %.9s, want %s", age, got, prefix)
 		}
-		must(t, p.Stop())
+		must.Succeed(t, p.Stop())
 	}
 }

@@ -21,15 +21,9 @@ import (
 	"github.com/baokms/baokms/internal/bundle"
 	"github.com/baokms/baokms/internal/testutil/certtest"
 	"github.com/baokms/baokms/internal/testutil/doctest"
+	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/test/framework/testenv"
 )
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
 
 // createSecret runs the guide's commands and returns the Secret that they would create.
 func createSecret(t *testing.T, guide string) (secret corev1.Secret) {
@@ -39,18 +33,18 @@ func createSecret(t *testing.T, guide string) (secret corev1.Secret) {
 	binaries := testenv.Binaries(t)
 	cmd := exec.CommandContext(t.Context(), "sh", "-ec", script, binaries.Provider, binaries.Kubectl)
 	cmd.Dir, cmd.Stderr = t.TempDir(), t.Output()
-	must(t, os.WriteFile(filepath.Join(cmd.Dir, "ca.pem"), certtest.NewCA().CertPEM(), 0o600))
+	must.Succeed(t, os.WriteFile(filepath.Join(cmd.Dir, "ca.pem"), certtest.NewCA().CertPEM(), 0o600))
 	out, err := cmd.Output()
-	must(t, err)
-	must(t, yaml.UnmarshalStrict(out, &secret))
+	must.Succeed(t, err)
+	must.Succeed(t, yaml.UnmarshalStrict(out, &secret))
 	return secret
 }
 
 func TestKubeadmControlPlaneExample(t *testing.T) {
 	guide, err := os.ReadFile("../../../docs/install/cluster-api.md")
-	must(t, err)
+	must.Succeed(t, err)
 	var controlPlane controlplanev1.KubeadmControlPlane
-	must(t, yaml.UnmarshalStrict([]byte(doctest.Code(t, string(guide), "control-plane")), &controlPlane))
+	must.Succeed(t, yaml.UnmarshalStrict([]byte(doctest.Code(t, string(guide), "control-plane")), &controlPlane))
 	if got := controlPlane.GroupVersionKind(); got != controlplanev1.GroupVersion.WithKind("KubeadmControlPlane") {
 		t.Errorf("unexpected type %v", got)
 	}
@@ -64,15 +58,15 @@ func TestKubeadmControlPlaneExample(t *testing.T) {
 		t.Errorf("%q does not install %s", spec.PreKubeadmCommands, file.Path)
 	}
 	archive, err := gzip.NewReader(base64.NewDecoder(base64.StdEncoding, bytes.NewReader(secret.Data[file.ContentFrom.Secret.Key])))
-	must(t, err)
+	must.Succeed(t, err)
 	b, err := bundle.Read(archive)
-	must(t, err)
+	must.Succeed(t, err)
 	if b.Node != "" || len(b.ExternalFiles) > 0 {
 		t.Errorf("the bundle requires the node name %q and the files %q", b.Node, b.ExternalFiles)
 	}
 
 	var want bootstrapv1.ClusterConfiguration
-	must(t, yaml.UnmarshalStrict(b.File(bundle.KubeadmFile).Content, &want))
+	must.Succeed(t, yaml.UnmarshalStrict(b.File(bundle.KubeadmFile).Content, &want))
 	if !reflect.DeepEqual(spec.ClusterConfiguration, want) {
 		t.Errorf("clusterConfiguration = %+v, want the bundle's %+v", spec.ClusterConfiguration, want)
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/baokms/baokms/internal/provider/problem"
 	"github.com/baokms/baokms/internal/provider/registry"
 	"github.com/baokms/baokms/internal/provider/store"
+	"github.com/baokms/baokms/internal/testutil/must"
 )
 
 // assertChange verifies that the report describes the transition from before to after.
@@ -56,7 +57,7 @@ func TestRetireAndRestore(t *testing.T) {
 			f := newFixture(t)
 			initial := f.rotateTo(3)
 			want, _, err := initial.Retire(f.md, rules, 3)
-			f.must(err)
+			must.Succeed(f.t, err)
 			reviewed, checks := reviewState(initial), savedChecks
 			if withNextHash {
 				reviewed, checks = reviewTransition(initial, want), savedWithNextHashChecks
@@ -90,7 +91,7 @@ func TestRetireAndRestore(t *testing.T) {
 			f.assertStateUnchanged(files)
 
 			restored, _, err := want.Restore(f.md, rules, []int{1})
-			f.must(err)
+			must.Succeed(f.t, err)
 			reviewed, checks = reviewState(want),
 				[]string{"state.lock pass", "plan.reviewed pass", "restoration.allowed pass", "state.saved pass"}
 			if withNextHash {
@@ -114,7 +115,7 @@ func TestApplyRecoversFromRaisedMinVersion(t *testing.T) {
 	initial := f.rotateTo(3)
 	f.md = newMetadata(4, 3) // The key was also rotated, which the blocked node could not observe.
 	want, _, err := initial.Retire(f.md, rules, 3)
-	f.must(err)
+	must.Succeed(f.t, err)
 	assertChange(t, f.mustRun(f.newRetireJob(3, reviewTransition(initial, want)), savedWithNextHashChecks...),
 		true, initial, want, []int{1, 2})
 	if err := f.savedRegistry().Validate(f.md, rules); err != nil {
@@ -136,19 +137,22 @@ func TestApplyRejectsWithoutWriting(t *testing.T) {
 			[]string{"state.lock pass", "plan.reviewed pass", "retirement.allowed active_not_latest"}, "3"},
 		{"state file rolled back", func(f *fixture) {
 			old := f.readStateDir()
-			f.must(f.saveNextGeneration())
-			f.must(os.WriteFile(f.config.State.Path, []byte(old["registry.json"]), 0o600))
+			must.Succeed(f.t, f.saveNextGeneration())
+			must.Succeed(f.t, os.WriteFile(f.config.State.Path, []byte(old["registry.json"]), 0o600))
 		}, hash, []string{"state.lock pass", "registry.state state_unavailable"}, ""},
 		{"damaged checkpoint", func(f *fixture) {
-			f.must(os.WriteFile(f.config.State.Path+".checkpoint", []byte("{"), 0o600))
+			must.Succeed(f.t, os.WriteFile(f.config.State.Path+".checkpoint", []byte("{"), 0o600))
 		}, hash, []string{"state.lock pass", "registry.state state_unavailable"}, ""},
 		{"state file is a symlink", func(f *fixture) {
-			f.must(os.Rename(f.config.State.Path, f.config.State.Path+".real"))
-			f.must(os.Symlink(f.config.State.Path+".real", f.config.State.Path))
+			must.Succeed(f.t, os.Rename(f.config.State.Path, f.config.State.Path+".real"))
+			must.Succeed(f.t, os.Symlink(f.config.State.Path+".real", f.config.State.Path))
 		}, hash, []string{"state.lock pass", "registry.state state_unavailable"}, ""},
-		{"world-writable directory", func(f *fixture) { f.must(os.Chmod(filepath.Dir(f.config.State.Path), 0o777)) }, hash,
+		{"world-writable directory", func(f *fixture) { must.Succeed(f.t, os.Chmod(filepath.Dir(f.config.State.Path), 0o777)) }, hash,
 			[]string{"state.lock state_unavailable"}, "0777"},
-		{"no directory", func(f *fixture) { f.must(os.RemoveAll(filepath.Dir(f.config.State.Path))); f.expectNoStateDir() }, hash,
+		{"no directory", func(f *fixture) {
+			must.Succeed(f.t, os.RemoveAll(filepath.Dir(f.config.State.Path)))
+			f.expectNoStateDir()
+		}, hash,
 			[]string{"state.lock state_unavailable"}, ""},
 	}
 	for _, c := range cases {
@@ -227,7 +231,7 @@ func TestApplyRejectsLockedState(t *testing.T) {
 	f := newFixture(t)
 	initial := f.rotateTo(2)
 	s, err := store.Open(f.config.State.Path)
-	f.must(err)
+	must.Succeed(f.t, err)
 	before := f.readStateDir()
 	r := f.mustRun(f.newRetireJob(2, reviewState(initial)), "state.lock state_locked")
 	if c := r.Checks[0]; !strings.Contains(c.Message, fmt.Sprint(os.Getpid())) ||
@@ -235,12 +239,12 @@ func TestApplyRejectsLockedState(t *testing.T) {
 		t.Errorf("got check %+v, want the lock holder's PID and advice to stop the provider", c)
 	}
 	f.assertStateUnchanged(before)
-	f.must(s.Close())
+	must.Succeed(f.t, s.Close())
 	f.mustRun(f.newRetireJob(2, reviewState(initial)), savedChecks...)
 	// Apply releases the lock before it returns.
 	s, err = store.Open(f.config.State.Path)
-	f.must(err)
-	f.must(s.Close())
+	must.Succeed(f.t, err)
+	must.Succeed(f.t, s.Close())
 }
 
 func TestCanceledApplySavesNothing(t *testing.T) {
@@ -278,7 +282,7 @@ func TestApplyDetectsConcurrentWrite(t *testing.T) {
 	f.md = other.md
 	j.inspectNode = func(ctx context.Context, o doctor.Options) *doctor.Node {
 		for name, content := range other.readStateDir() {
-			f.must(os.WriteFile(filepath.Join(filepath.Dir(f.config.State.Path), name), []byte(content), 0o600))
+			must.Succeed(f.t, os.WriteFile(filepath.Join(filepath.Dir(f.config.State.Path), name), []byte(content), 0o600))
 		}
 		return f.inspectNode(ctx, o)
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/baokms/baokms/internal/provider/config"
 	"github.com/baokms/baokms/internal/provider/registry"
 	"github.com/baokms/baokms/internal/provider/store"
+	"github.com/baokms/baokms/internal/testutil/must"
 )
 
 var rules = registry.Rules{StableObservations: 1, RejectRollback: true}
@@ -92,12 +93,12 @@ func newMetadata(latest, minDecryption int) registry.Metadata {
 func (f *fixture) rotateTo(latest int) *registry.Registry {
 	f.t.Helper()
 	r, err := registry.Bootstrap(f.config.Scope(), f.config.Fingerprint(), newMetadata(1, 0), rules, 1_750_000_000)
-	f.must(err)
+	must.Succeed(f.t, err)
 	for v := 2; v <= latest; v++ {
 		r, _, err = r.Observe(newMetadata(v, 0), rules, 1_750_000_000)
-		f.must(err)
+		must.Succeed(f.t, err)
 		r, _, err = r.Promote(newMetadata(v, 0), rules, true, 1_750_000_000)
-		f.must(err)
+		must.Succeed(f.t, err)
 	}
 	f.md = newMetadata(latest, 0)
 	f.writeState(r)
@@ -110,14 +111,7 @@ func (f *fixture) writeState(r *registry.Registry) {
 	checkpoint := fmt.Sprintf("{\n  \"schema\": \"keyregistry.baokms/checkpoint/v1\",\n  \"generation\": %d,\n  \"hash\": %q\n}\n",
 		r.Generation(), r.Hash())
 	for path, content := range map[string][]byte{f.config.State.Path: r.Encode(), f.config.State.Path + ".checkpoint": []byte(checkpoint)} {
-		f.must(os.WriteFile(path, content, 0o600))
-	}
-}
-
-func (f *fixture) must(err error) {
-	f.t.Helper()
-	if err != nil {
-		f.t.Fatal(err)
+		must.Succeed(f.t, os.WriteFile(path, content, 0o600))
 	}
 }
 
@@ -125,7 +119,7 @@ func (f *fixture) must(err error) {
 func (f *fixture) savedRegistry() *registry.Registry {
 	f.t.Helper()
 	inspection, err := store.Inspect(f.config.State.Path)
-	f.must(err)
+	must.Succeed(f.t, err)
 	if inspection.Interrupted {
 		f.t.Fatal("the state files contain an incomplete save")
 	}
@@ -137,14 +131,14 @@ func (f *fixture) readStateDir() map[string]string {
 	f.t.Helper()
 	dir := filepath.Dir(f.config.State.Path)
 	names, err := os.ReadDir(dir)
-	f.must(err)
+	must.Succeed(f.t, err)
 	all := map[string]string{}
 	for _, n := range names {
 		if strings.HasSuffix(n.Name(), ".lock") {
 			continue
 		}
 		b, err := os.ReadFile(filepath.Join(dir, n.Name()))
-		f.must(err)
+		must.Succeed(f.t, err)
 		all[n.Name()] = string(b)
 	}
 	return all
@@ -191,7 +185,7 @@ func (f *fixture) run(j job) (*output.Report, error) { return j.run(f.t.Context(
 func (f *fixture) mustRun(j job, checks ...string) *output.Report {
 	f.t.Helper()
 	r, err := f.run(j)
-	f.must(err)
+	must.Succeed(f.t, err)
 	var got []string
 	for _, c := range r.Checks {
 		outcome := string(c.Result)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/provider/registry"
+	"github.com/baokms/baokms/internal/testutil/must"
 )
 
 // For any registry, applying a plan produces exactly the planned state hash, and applying it again
@@ -98,6 +99,6 @@ func TestPlanThenApply(t *testing.T) {
 // mustTransition returns the result of a registry transition that must succeed.
 func (f *fixture) mustTransition(next *registry.Registry, _ []int, err error) *registry.Registry {
 	f.t.Helper()
-	f.must(err)
+	must.Succeed(f.t, err)
 	return next
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/provider/registry"
+	"github.com/baokms/baokms/internal/testutil/must"
 )
 
 // If the request or the registry does not match the reviewed hashes, Apply saves nothing and
@@ -81,7 +82,7 @@ func TestApplyDetectsRunningProviderWithoutLock(t *testing.T) {
 	initial := f.rotateTo(2)
 	path := f.config.Server.SocketPath
 	listener, err := net.Listen("unix", path)
-	f.must(err)
+	must.Succeed(f.t, err)
 	server := grpc.NewServer() // responds to Status with Unimplemented
 	go server.Serve(listener)
 	defer server.Stop()
@@ -94,15 +95,15 @@ func TestApplyDetectsRunningProviderWithoutLock(t *testing.T) {
 	server.Stop()
 
 	// Other dial errors do not prove that the provider is stopped.
-	f.must(os.Symlink(path, path))
+	must.Succeed(f.t, os.Symlink(path, path))
 	f.mustRun(f.newRetireJob(2, reviewState(initial)), "state.lock socket_access_denied")
 	f.assertStateUnchanged(before)
-	f.must(os.Remove(path))
+	must.Succeed(f.t, os.Remove(path))
 
 	// A stale socket from a killed provider does not block Apply.
 	stale, err := net.Listen("unix", path)
-	f.must(err)
+	must.Succeed(f.t, err)
 	stale.(*net.UnixListener).SetUnlinkOnClose(false)
-	f.must(stale.Close())
+	must.Succeed(f.t, stale.Close())
 	f.mustRun(f.newRetireJob(2, reviewState(initial)), savedChecks...)
 }

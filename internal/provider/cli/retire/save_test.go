@@ -10,6 +10,7 @@ import (
 	"github.com/baokms/baokms/internal/provider/registry"
 	"github.com/baokms/baokms/internal/provider/store"
 	"github.com/baokms/baokms/internal/testutil/goldentest"
+	"github.com/baokms/baokms/internal/testutil/must"
 )
 
 // After a save fails at any point, the command suggested in the error succeeds, and a starting
@@ -25,15 +26,15 @@ func TestApplyRecoversFromFailedSave(t *testing.T) {
 	}{
 		{"before any write", func(*fixture, stateStore, *registry.Registry) error { return failure }, false, errSaveUnconfirmed},
 		{"after writing the state file", func(f *fixture, _ stateStore, next *registry.Registry) error {
-			f.must(os.WriteFile(f.config.State.Path, next.Encode(), 0o600))
+			must.Succeed(f.t, os.WriteFile(f.config.State.Path, next.Encode(), 0o600))
 			return failure
 		}, true, errSaveUnconfirmed},
 		{"after writing both files", func(f *fixture, s stateStore, next *registry.Registry) error {
-			f.must(s.Save(next))
+			must.Succeed(f.t, s.Save(next))
 			return failure
 		}, true, errSaveUnconfirmed},
 		{"partial temporary file", func(f *fixture, _ stateStore, next *registry.Registry) error {
-			f.must(os.WriteFile(f.config.State.Path+".tmp", next.Encode()[:100], 0o600))
+			must.Succeed(f.t, os.WriteFile(f.config.State.Path+".tmp", next.Encode()[:100], 0o600))
 			return failure
 		}, false, errSaveUnconfirmed},
 		{"conflict", func(*fixture, stateStore, *registry.Registry) error {
@@ -46,7 +47,7 @@ func TestApplyRecoversFromFailedSave(t *testing.T) {
 				f := newFixture(t)
 				initial := f.rotateTo(3)
 				want, _, err := initial.Retire(f.md, rules, 3)
-				f.must(err)
+				must.Succeed(f.t, err)
 				reviewed := reviewState(initial)
 				if nextAction == "retry" {
 					reviewed = reviewTransition(initial, want)
@@ -65,10 +66,10 @@ func TestApplyRecoversFromFailedSave(t *testing.T) {
 				f.open = openStore
 				if nextAction == "start" {
 					s, err := store.Open(f.config.State.Path)
-					f.must(err)
+					must.Succeed(f.t, err)
 					loaded, err := s.Load(f.config.Fingerprint())
-					f.must(err)
-					f.must(s.Close())
+					must.Succeed(f.t, err)
+					must.Succeed(f.t, s.Close())
 					if got := loaded.Hash() == want.Hash(); got != c.saved || !c.saved && loaded.Hash() != initial.Hash() {
 						t.Fatalf("loaded unexpected generation %d", loaded.Generation())
 					}

@@ -17,26 +17,20 @@ import (
 	"github.com/baokms/baokms/internal/provider/cli/output"
 	"github.com/baokms/baokms/internal/provider/config"
 	"github.com/baokms/baokms/internal/testutil/certtest"
+	"github.com/baokms/baokms/internal/testutil/must"
 )
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
 
 func writeFile(t *testing.T, path, content string) {
 	t.Helper()
-	must(t, os.MkdirAll(filepath.Dir(path), 0o700))
-	must(t, os.WriteFile(path, []byte(content), 0o600))
+	must.Succeed(t, os.MkdirAll(filepath.Dir(path), 0o700))
+	must.Succeed(t, os.WriteFile(path, []byte(content), 0o600))
 }
 
 // readTree returns the content of all files under dir, by relative path.
 func readTree(t *testing.T, dir string) map[string]string {
 	t.Helper()
 	files := map[string]string{}
-	must(t, fs.WalkDir(os.DirFS(dir), ".", func(name string, entry fs.DirEntry, err error) error {
+	must.Succeed(t, fs.WalkDir(os.DirFS(dir), ".", func(name string, entry fs.DirEntry, err error) error {
 		if err == nil && !entry.IsDir() {
 			files[name] = readFile(t, filepath.Join(dir, name))
 		}
@@ -48,7 +42,7 @@ func readTree(t *testing.T, dir string) map[string]string {
 func readBundle(t *testing.T, dir, node string) *bundle.Bundle {
 	t.Helper()
 	b, err := bundle.ReadFile(filepath.Join(dir, node+".tar"))
-	must(t, err)
+	must.Succeed(t, err)
 	return b
 }
 
@@ -69,7 +63,7 @@ func minimalOptions(t *testing.T, nodes ...string) Options {
 func runInit(t *testing.T, o Options) *output.Report {
 	t.Helper()
 	r, err := Init(o)
-	must(t, err)
+	must.Succeed(t, err)
 	return r
 }
 
@@ -78,11 +72,11 @@ func verifyCertificate(t *testing.T, dir, node string) *x509.Certificate {
 	t.Helper()
 	b := readBundle(t, dir, node)
 	pair, err := tls.X509KeyPair(b.File(certFile).Content, b.File(keyFile).Content)
-	must(t, err)
+	must.Succeed(t, err)
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM([]byte(readFile(t, filepath.Join(dir, clientCAFile))))
 	_, err = pair.Leaf.Verify(x509.VerifyOptions{Roots: roots, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}})
-	must(t, err)
+	must.Succeed(t, err)
 	return pair.Leaf
 }
 
@@ -108,7 +102,7 @@ func TestKeysAppearOnlyInTheirOwnFiles(t *testing.T) {
 				t.Errorf("%s contains %s: %v", name, keyName, hasKey)
 			}
 			info, err := os.Stat(filepath.Join(o.Dir, name))
-			must(t, err)
+			must.Succeed(t, err)
 			if hasKey && (info.Mode() != 0o600 || strings.Contains(files[gitignoreFile], name)) {
 				t.Errorf("%s has mode %v or is not ignored by Git", name, info.Mode())
 			}
@@ -174,7 +168,7 @@ func TestRerunKeepsEditsAndAddsNodes(t *testing.T) {
 }
 
 func TestRerunRejectsConflicts(t *testing.T) {
-	remove := func(o *Options, name string) { must(t, os.RemoveAll(filepath.Join(o.Dir, name))) }
+	remove := func(o *Options, name string) { must.Succeed(t, os.RemoveAll(filepath.Join(o.Dir, name))) }
 	for name, c := range map[string]struct {
 		flag   string
 		change func(*Options)
@@ -217,9 +211,9 @@ func TestInitAdoptsConfigurationFromNode(t *testing.T) {
 
 func TestInterruptedRunCanBeRepeated(t *testing.T) {
 	c, err := newCluster(minimalOptions(t, "cp-1"))
-	must(t, err)
+	must.Succeed(t, err)
 	files, _, err := c.generateFiles(&directory{files: map[string][]byte{}}, time.Now())
-	must(t, err)
+	must.Succeed(t, err)
 	for written := range files {
 		o := minimalOptions(t, "cp-1")
 		for _, f := range files[:written] {

@@ -9,13 +9,14 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/baokms/baokms/internal/bundle"
+	"github.com/baokms/baokms/internal/testutil/must"
 )
 
 func parseDocuments(t *testing.T, text string) (documents []map[string]any) {
 	t.Helper()
 	for part := range strings.SplitSeq(text, "\n---\n") {
 		var document map[string]any
-		must(t, yaml.UnmarshalStrict([]byte(part), &document))
+		must.Succeed(t, yaml.UnmarshalStrict([]byte(part), &document))
 		documents = append(documents, document)
 	}
 	return documents
