@@ -165,7 +165,7 @@ func TestBinariesLinkNoTestCode(t *testing.T) {
 
 // Both binaries link internal/cli, so it must not add the dependencies of one to the other.
 func TestSharedCLIDependencies(t *testing.T) {
-	allowed := []string{module + "internal/cli", module + "internal/text", module + "internal/version"}
+	allowed := []string{module + "api/report", module + "internal/cli", module + "internal/text", module + "internal/version"}
 	for path := range listPackages(t, true, "./internal/cli") {
 		if strings.HasPrefix(path, module) && !slices.Contains(allowed, path) || strings.Contains(path, "k8s.io/") {
 			t.Errorf("internal/cli must not depend on %s", path)
