@@ -32,6 +32,7 @@ func TestRancherScriptAsRoot(t *testing.T) {
 		{"new_server", setup.RKE2, ""},
 		{"unencrypted_server", setup.K3s, ""},
 		{"encrypted_server", setup.RKE2, existing},
+		{"unanswered_check", setup.K3s, ""},
 	} {
 		t.Run(c.scenario, func(t *testing.T) {
 			n.Options.For, n.Options.MigrateFrom, n.Options.AuthRole = c.platform, c.migrateFrom, c.scenario

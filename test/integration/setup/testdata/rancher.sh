@@ -83,6 +83,18 @@ encrypted_server() {
 	assert_installs prepare encryption-config-prepare.yaml
 }
 
+# The exit code of an unanswered check must not prevent the restart that can resolve it.
+unanswered_check() {
+	mv /run/bin/bao-kms-provider /run/bin/real-provider
+	cat >/run/bin/bao-kms-provider <<'END'
+#!/bin/sh
+[ "$1" = doctor ] || exec /run/bin/real-provider "$@"
+/run/bin/real-provider "$@" && exit 6
+END
+	chmod 0755 /run/bin/bao-kms-provider
+	assert_installs first-boot encryption-config-final.yaml
+}
+
 "$1"
 [ "$(cat /run/restarts)" = bao-kms-provider ]
 echo passed

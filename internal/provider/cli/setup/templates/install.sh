@@ -60,7 +60,9 @@ restart_marker={{.Instance.ConfigDir}}/restart-required
 if $changed; then touch $restart_marker; fi
 if [ -e $restart_marker ]; then
   # doctor would fail for an unhealthy running provider, which the new files may be meant to repair.
-  is_unhealthy || runuser -u openbao-kms -- "$provider" doctor || fail "fix the problems above, and run this script again"
+  # Exit code 6 means that no check failed; an older running provider cannot answer all of them.
+  is_unhealthy || runuser -u openbao-kms -- "$provider" doctor || [ $? -eq 6 ] ||
+    fail "fix the problems above, and run this script again"
   systemctl daemon-reload
   systemctl restart {{.Instance.Name}}
   rm $restart_marker
