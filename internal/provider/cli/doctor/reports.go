@@ -168,7 +168,8 @@ func (e *checkEnv) buildVerificationReport(ctx context.Context, checks []report.
 }
 
 // markUnevaluated makes skipped checks unknown, unless a failed check already explains them. On a
-// node without saved state, whose provider may never have started, they become warnings instead.
+// node whose state file does not exist yet, because the provider has never started, they become
+// warnings instead.
 func (e *checkEnv) markUnevaluated(checks []report.Check) []report.Check {
 	checks = slices.Clone(checks)
 	if report.WorstResult(checks) == report.Fail {
@@ -195,7 +196,7 @@ func (e *checkEnv) markUnevaluated(checks []report.Check) []report.Check {
 			message = "no provider is listening on server.socketPath, so the key_id that this node serves was not checked"
 		}
 		c.Result, c.Reason, c.Message, c.NextStep = report.Unknown, reasonNotEvaluated, message, next
-		if e.simulated {
+		if e.simulated && !e.config.State.InMemory() {
 			c.Result = report.Warn
 		}
 		checks[i] = c

@@ -8,6 +8,7 @@ import (
 
 	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/provider/cli/output"
+	"github.com/baokms/baokms/internal/provider/config"
 	"github.com/baokms/baokms/internal/provider/registry"
 	"github.com/baokms/baokms/internal/testutil/goldentest"
 )
@@ -175,7 +176,13 @@ func TestVerifyRotationReportsSkippedChecksAsUnknown(t *testing.T) {
 		!strings.HasPrefix(r.Checks[0].NextStep, "start the provider") {
 		t.Errorf("%s without state = %+v, want advice to start the provider", r.Checks[0].ID, r.Checks[0])
 	}
-	s.simulated = false
+	// In memory mode, the absence of a state file says nothing about earlier starts.
+	fileState := s.config.State
+	s.config.State = config.State{Mode: config.InMemory}
+	if got := report.WorstResult(s.buildVerificationReport(t.Context(), checks).Checks); got != report.Unknown {
+		t.Errorf("result for a stopped provider in memory mode = %s, want unknown", got)
+	}
+	s.simulated, s.config.State = false, fileState
 	// If a check failed, skipped checks remain skipped.
 	checks[1].Result = report.Fail
 	if r := s.buildVerificationReport(t.Context(), checks); r.Checks[i].Result != report.Skip {
