@@ -2,6 +2,7 @@ package planclient
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -38,12 +39,17 @@ func selectLocalProviders(plans []v1alpha1.KMSRotationPlan, reports []v1alpha1.K
 	}
 }
 
-// checkRewriteSafe returns a refusal that lists the blockers, if there are any.
+// checkRewriteSafe returns a refusal that lists the blockers, if there are any. It wraps ErrUnknown
+// in the same cases as a Requirement for RewriteSafe.
 func (s rotationState) checkRewriteSafe(now time.Time) error {
-	if blockers := s.findBlockers(now); len(blockers) > 0 {
-		return refuse("it is not safe to rewrite data yet; use --ignore-plans to override\n%s", strings.Join(blockers, "\n"))
+	blockers := strings.Join(s.findBlockers(now), "\n")
+	switch {
+	case blockers == "":
+		return nil
+	case errors.Is(Requirement{Condition: v1alpha1.ConditionRewriteSafe}.check(s.plans, now), ErrUnknown):
+		return refuse("whether it is safe to rewrite data %w; use --ignore-plans to override\n%s", ErrUnknown, blockers)
 	}
-	return nil
+	return refuse("it is not safe to rewrite data yet; use --ignore-plans to override\n%s", blockers)
 }
 
 // findBlockers explains why a rewrite is unsafe, or returns nil. Only a plan knows whether a key has

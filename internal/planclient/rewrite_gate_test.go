@@ -1,6 +1,7 @@
 package planclient
 
 import (
+	"errors"
 	"slices"
 	"strings"
 	"testing"
@@ -65,6 +66,26 @@ func TestRewriteIsBlockedByPlansAndReports(t *testing.T) {
 		got := strings.Join(selectLocalProviders(c.plans, c.reports).findBlockers(now), "\n")
 		if (got == "") != (c.blocker == "") || !strings.Contains(got, c.blocker) {
 			t.Errorf("%s: blockers = %q, want %q", c.name, got, c.blocker)
+		}
+	}
+}
+
+// The rewrite command and `status --require RewriteSafe` must exit with the same code.
+func TestRewriteRefusalIsUnknownOnlyWithoutAnswer(t *testing.T) {
+	settling := newPlan("a", 2, v1alpha1.WaitingForTime, v1alpha1.ConditionReconciling)
+	stale := newPlan("b", 2, v1alpha1.WaitingForNothing, v1alpha1.ConditionRewriteSafe)
+	stale.Generation++
+	for name, c := range map[string]struct {
+		plans       plans
+		wantUnknown bool
+	}{
+		"stale":              {plans{stale}, true},
+		"settling":           {plans{settling}, false},
+		"stale and settling": {plans{stale, settling}, false},
+	} {
+		err := rotationState{plans: c.plans}.checkRewriteSafe(time.Now())
+		if !IsRefusal(err) || errors.Is(err, ErrUnknown) != c.wantUnknown {
+			t.Errorf("%s: error = %v, want a refusal with unknown = %t", name, err, c.wantUnknown)
 		}
 	}
 }
