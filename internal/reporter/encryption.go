@@ -8,6 +8,7 @@ import (
 	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/api/v1alpha1"
 	"github.com/baokms/baokms/internal/apiserver/metrics"
+	"github.com/baokms/baokms/internal/controller/kmsrotationplan/assess"
 )
 
 // Reasons for the APIServerEncrypting condition.
@@ -23,23 +24,7 @@ const (
 // newEncryptingCondition returns the APIServerEncrypting condition. An argument is nil if its
 // source could not be read.
 func newEncryptingCondition(provider *report.NodeReport, apiServer *v1alpha1.APIServerReport) metav1.Condition {
-	var facts metrics.Facts
-	if provider != nil {
-		facts.Provider = &metrics.ProviderFacts{
-			IsReady:     provider.Readiness.Ready,
-			IsUnused:    provider.Usage.IsUnused(),
-			KeyIDHashes: provider.KeyIDHashes(),
-		}
-	}
-	if apiServer != nil {
-		facts.APIServer = &metrics.APIServerFacts{
-			KeyIDHashes:              apiServer.KeyIDHashes,
-			WriteKeyIDHashes:         apiServer.WriteKeyIDHashes,
-			PlaintextResources:       apiServer.PlaintextResources,
-			HasUnattributedPlaintext: apiServer.UnattributedPlaintext,
-		}
-	}
-	verdict := metrics.Evaluate(facts)
+	verdict := assess.EvaluateEncryption(provider, apiServer)
 	reason, message := describeVerdict(verdict)
 	return metav1.Condition{Status: conditionStatuses[verdict.Result], Reason: reason, Message: message}
 }

@@ -6,31 +6,42 @@ import (
 	"slices"
 
 	"github.com/baokms/baokms/api/report"
+	"github.com/baokms/baokms/api/v1alpha1"
 	"github.com/baokms/baokms/internal/apiserver/metrics"
 )
 
 // This file contains the rules for the APIServersAgree condition, which compares API server metrics
 // with provider reports.
 
-// evaluateEncryption returns the verdict on the node's API server.
-func (n *node) evaluateEncryption() metrics.Verdict {
+// EvaluateEncryption returns the verdict on a node's API server from the two parts of its
+// KMSNodeReport. An argument is nil if that part is missing or invalid.
+func EvaluateEncryption(provider *report.NodeReport, apiServer *v1alpha1.APIServerReport) metrics.Verdict {
 	var facts metrics.Facts
-	if n.hasValidReport() {
+	if provider != nil {
 		facts.Provider = &metrics.ProviderFacts{
-			IsReady:     n.status.Ready,
-			IsUnused:    n.report.Usage.IsUnused(),
-			KeyIDHashes: n.report.KeyIDHashes(),
+			IsReady:     provider.Readiness.Ready,
+			IsUnused:    provider.Usage.IsUnused(),
+			KeyIDHashes: provider.KeyIDHashes(),
 		}
 	}
-	if n.apiServer != nil {
+	if apiServer != nil {
 		facts.APIServer = &metrics.APIServerFacts{
-			KeyIDHashes:              n.apiServer.KeyIDHashes,
-			WriteKeyIDHashes:         n.apiServer.WriteKeyIDHashes,
-			PlaintextResources:       n.apiServer.PlaintextResources,
-			HasUnattributedPlaintext: n.apiServer.UnattributedPlaintext,
+			KeyIDHashes:              apiServer.KeyIDHashes,
+			WriteKeyIDHashes:         apiServer.WriteKeyIDHashes,
+			PlaintextResources:       apiServer.PlaintextResources,
+			HasUnattributedPlaintext: apiServer.UnattributedPlaintext,
 		}
 	}
 	return metrics.Evaluate(facts)
+}
+
+func (n *node) evaluateEncryption() metrics.Verdict {
+	if !n.hasValidReport() {
+		return EvaluateEncryption(nil, n.apiServer)
+	}
+	current := *n.report
+	current.Readiness.Ready = n.status.Ready // false if the provider has since become unreachable
+	return EvaluateEncryption(&current, n.apiServer)
 }
 
 // nodesWithVerdict returns the names of the nodes whose verdict has one of the given reasons.
