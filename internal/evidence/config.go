@@ -9,9 +9,12 @@ import (
 	"github.com/baokms/baokms/internal/apiserver/encryptionconfig"
 )
 
-// encryptionRules holds one rule for each distinct resource name in an EncryptionConfiguration, in
-// the order of the file. It resolves resources as spelled in etcd keys.
-type encryptionRules []encryptionRule
+// encryptionRules applies an EncryptionConfiguration to resources as spelled in etcd keys.
+type encryptionRules struct {
+	config *encryptionconfig.Config
+	// list holds one rule for each distinct resource name, in the order of the file.
+	list []encryptionRule
+}
 
 // encryptionRule describes how the API server stores the resources that match a pattern.
 type encryptionRule struct {
@@ -23,7 +26,8 @@ type encryptionRule struct {
 	writer string
 }
 
-func newEncryptionRules(config *encryptionconfig.Config) (rules encryptionRules) {
+func newEncryptionRules(config *encryptionconfig.Config) *encryptionRules {
+	var rules []encryptionRule
 	for _, entry := range config.Rules {
 		for _, name := range entry.Resources {
 			pattern := encryptionconfig.ParseResource(name)
@@ -37,7 +41,7 @@ func newEncryptionRules(config *encryptionconfig.Config) (rules encryptionRules)
 			rules = append(rules, rule)
 		}
 	}
-	return rules
+	return &encryptionRules{config: config, list: rules}
 }
 
 // internalPaths hold the API server's address leases and allocation bitmaps, and kine's health key.
@@ -45,16 +49,17 @@ func newEncryptionRules(config *encryptionconfig.Config) (rules encryptionRules)
 var internalPaths = []string{"masterleases", "peerserverleases", "ranges", "health"}
 
 // findRule returns the rule for a resource as spelled in etcd keys, or the zero value.
-func (rules encryptionRules) findRule(path string) encryptionRule {
+func (rules *encryptionRules) findRule(path string) encryptionRule {
 	if slices.Contains(internalPaths, path) {
 		return encryptionRule{}
 	}
-	resource, isKnown := resolveStoragePath(path)
-	target := encryptionconfig.Resource{Group: resource.Group, Name: resource.Resource}
-	for _, rule := range rules {
-		if isKnown && rule.pattern.Matches(target) || !isKnown && rule.canMatchName(path) {
-			return rule
-		}
+	matches := func(r encryptionRule) bool { return r.canMatchName(path) }
+	if resource, isKnown := resolveStoragePath(path); isKnown {
+		pattern, found := rules.config.PatternFor(encryptionconfig.Resource{Group: resource.Group, Name: resource.Resource})
+		matches = func(r encryptionRule) bool { return found && r.pattern == pattern }
+	}
+	if i := slices.IndexFunc(rules.list, matches); i >= 0 {
+		return rules.list[i]
 	}
 	return encryptionRule{}
 }
@@ -72,10 +77,10 @@ func (r encryptionRule) canMatchName(name string) bool {
 }
 
 // omitsGroup reports whether a resource has no rule, but a rule lists its name without a group.
-func (rules encryptionRules) omitsGroup(path string) bool {
+func (rules *encryptionRules) omitsGroup(path string) bool {
 	resource, isKnown := resolveStoragePath(path)
 	unqualified := encryptionconfig.Resource{Name: resource.Resource}
 	isCoreResource := builtInResources()[resource.Resource] == schema.GroupResource{Resource: resource.Resource}
 	return isKnown && !isCoreResource && rules.findRule(path) == encryptionRule{} &&
-		slices.ContainsFunc(rules, func(r encryptionRule) bool { return r.covered && r.pattern == unqualified })
+		slices.ContainsFunc(rules.list, func(r encryptionRule) bool { return r.covered && r.pattern == unqualified })
 }

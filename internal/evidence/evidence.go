@@ -33,7 +33,7 @@ type Evidence struct {
 	Residue       Residue       `json:"residue"`
 	// Verdict and rules are nil until Verify is called.
 	Verdict *Verdict `json:"verdict,omitempty"`
-	rules   encryptionRules
+	rules   *encryptionRules
 	// KeyCheck is nil until DecryptSeeds or CompareKey is called.
 	KeyCheck *KeyCheck `json:"keyCheck,omitempty"`
 }

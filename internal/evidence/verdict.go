@@ -58,7 +58,7 @@ func (e *Evidence) Verify(config *encryptionconfig.Config, ignored []string) {
 		}
 	}
 	v.Result = report.WorstResult(v.Checks)
-	for _, rule := range e.rules {
+	for _, rule := range e.rules.list {
 		if rule.covered && !slices.ContainsFunc(v.CoveredResources, func(r string) bool { return e.rules.findRule(r) == rule }) {
 			v.UnmatchedResources = append(v.UnmatchedResources, rule.name)
 		}
@@ -173,7 +173,7 @@ func (t tally) findProblem(id, remedy string) (report.Check, bool) {
 }
 
 func (e *Evidence) checkLive(t tally) report.Check {
-	for _, rule := range e.rules {
+	for _, rule := range e.rules.list {
 		if rule.covered && rule.writer == "" {
 			return newCheck(CheckLive, report.Fail, "The first provider for %s is not a KMS v2 provider. List bao-kms-provider first, "+
 				"then rewrite the objects.", rule.name)
@@ -288,7 +288,7 @@ func (e Evidence) exposedResidue() []ResidualValues {
 
 func (e Evidence) isCurrentProvider(name string) bool {
 	if e.rules != nil {
-		return slices.ContainsFunc(e.rules, func(r encryptionRule) bool { return r.writer == name })
+		return slices.ContainsFunc(e.rules.list, func(r encryptionRule) bool { return r.writer == name })
 	}
 	return slices.ContainsFunc(e.KeyUsage, func(n KeyUsage) bool { return n.ProviderName == name })
 }

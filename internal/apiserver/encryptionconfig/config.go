@@ -72,18 +72,33 @@ func (r Resource) Matches(other Resource) bool {
 	return r == other || r.Name == Wildcard && (r.Group == Wildcard || r.Group == other.Group)
 }
 
+// PatternFor returns the name in the file that selects the providers of a resource or pattern, and
+// whether there is one.
+func (c *Config) PatternFor(resource Resource) (Resource, bool) {
+	// The first match is the most specific one, because no name may follow a wildcard that matches it.
+	for _, rule := range c.Rules {
+		for _, name := range rule.Resources {
+			if pattern := ParseResource(name); pattern.Matches(resource) {
+				return pattern, true
+			}
+		}
+	}
+	return Resource{}, false
+}
+
 // ProvidersFor returns the providers of a resource or pattern. The API server writes with the first
 // one and reads with all of them. The result is empty if no rule matches, which means plaintext.
 func (c *Config) ProvidersFor(resource Resource) []Provider {
-	// The first match is the most specific one, because no name may follow a wildcard that matches
-	// it. Rules that repeat that name add their providers.
-	var match Resource
+	pattern, found := c.PatternFor(resource)
+	if !found {
+		return nil
+	}
+	// Rules that repeat a name add their providers.
 	var providers []Provider
 	for _, rule := range c.Rules {
 		for _, name := range rule.Resources {
-			pattern := ParseResource(name)
-			if pattern.Matches(resource) && (providers == nil || pattern == match) {
-				match, providers = pattern, append(providers, rule.Providers...)
+			if ParseResource(name) == pattern {
+				providers = append(providers, rule.Providers...)
 			}
 		}
 	}
