@@ -100,8 +100,8 @@ func (r *membershipReconciler) deletePodsWithoutPVC(ctx context.Context) error {
 const nonVoter = "non-voter"
 
 // setRaftStatus sets the membership fields and the Available and RaftHealthy conditions from the
-// observed Raft state and the next step.
-func (sc *clusterScope) setRaftStatus(observed observedState, tls tlsState, step decide.Step) {
+// observed Raft state and the next step. It reports whether RaftHealthy is True.
+func (sc *clusterScope) setRaftStatus(observed observedState, tls tlsState, step decide.Step) (isHealthy bool) {
 	c, raft := sc.cluster, observed.raft
 	if raft == nil {
 		c.Status.Voters, c.Status.Summary = nil, ""
@@ -110,7 +110,7 @@ func (sc *clusterScope) setRaftStatus(observed observedState, tls tlsState, step
 				sc.setCondition(conditionType, metav1.ConditionUnknown, reasonPending,
 					"The controller cannot verify the nodes without the TLS Secret; see the TLSReady condition.")
 			}
-			return
+			return false
 		}
 		switch {
 		case isUnauthorized(observed.raftErr):
@@ -125,7 +125,7 @@ func (sc *clusterScope) setRaftStatus(observed observedState, tls tlsState, step
 			sc.markFalse(v1alpha1.ConditionAvailable, reasonNoLeader, "No node is ready%s.", observed.podProblemSuffix())
 		}
 		if sc.markForeignPod(observed) {
-			return
+			return false
 		}
 		detail := capitalize(cmp.Or(step.Message, "the Raft membership is unknown"))
 		if u := c.Status.Upgrade; u != nil && u.From != u.To && c.Spec.Snapshots != nil && !observed.isSpecVersionDeployed() {
@@ -133,7 +133,7 @@ func (sc *clusterScope) setRaftStatus(observed observedState, tls tlsState, step
 				"upgrade, remove spec.snapshots"
 		}
 		sc.setCondition(v1alpha1.ConditionRaftHealthy, metav1.ConditionUnknown, reasonNoLeader, "%s.", detail)
-		return
+		return false
 	}
 	voters := v1alpha1.Voters{
 		Desired:          c.Spec.Replicas,
@@ -154,7 +154,7 @@ func (sc *clusterScope) setRaftStatus(observed observedState, tls tlsState, step
 	c.Status.Voters, c.Status.Summary = &voters, fmt.Sprintf("%d/%d", voters.Healthy, voters.Desired)
 	sc.markTrue(v1alpha1.ConditionAvailable, reasonHasLeader, "%s is the leader.", raft.Leader)
 	if sc.markForeignPod(observed) {
-		return
+		return false
 	}
 	switch {
 	case voters.Healthy < voters.Desired:
@@ -168,5 +168,7 @@ func (sc *clusterScope) setRaftStatus(observed observedState, tls tlsState, step
 	default:
 		sc.markTrue(v1alpha1.ConditionRaftHealthy, reasonVotersHealthy,
 			"%d voters are healthy; the failure tolerance is %d.", voters.Healthy, voters.FailureTolerance)
+		return true
 	}
+	return false
 }

@@ -114,21 +114,21 @@ func newRolloutPlanner(
 }
 
 // planNextStep chooses the next membership change, reports it in the status and sets the voter
-// ordinals in desired.
-func (p *rolloutPlanner) planNextStep(desired *render.DesiredState) decide.Step {
+// ordinals in desired. isComplete is true if no change remains and all members are healthy.
+func (p *rolloutPlanner) planNextStep(desired *render.DesiredState) (step decide.Step, isComplete bool) {
 	if !p.cluster.Status.Initialized {
 		if p.observed.hasReadyVoter() {
-			return decide.Step{}
+			return decide.Step{}, false
 		}
-		return p.nextStepBeforeInit()
+		return p.nextStepBeforeInit(), false
 	}
 	p.updateLeaderTransfer()
-	step := p.limitStepDowns(decide.Next(p.observed.membershipState(p.revisions, p.restartsBlocked)))
+	step = p.limitStepDowns(decide.Next(p.observed.membershipState(p.revisions, p.restartsBlocked)))
 	desired.StartOrdinal, desired.Voters = step.Ordinals.Start, step.Ordinals.Size
-	p.setRaftStatus(p.observed, p.tls, step)
+	isHealthy := p.setRaftStatus(p.observed, p.tls, step)
 	p.completeUpgradeIfDone(step)
 	p.setRolloutStatus(step)
-	return step
+	return step, step.Converged && isHealthy
 }
 
 // nextStepBeforeInit returns a Restart step for a failing pod whose spec has been corrected,

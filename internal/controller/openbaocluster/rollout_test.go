@@ -141,7 +141,7 @@ func TestRevisionIsRolledBackIfNoVoterTakesOver(t *testing.T) {
 		rc.now = func() time.Time { return now }
 
 		desired := &render.DesiredState{}
-		step := rc.rolloutPlanner().planNextStep(desired)
+		step, _ := rc.rolloutPlanner().planNextStep(desired)
 		rc.rolloutPlanner().selectTemplates(desired, step)
 		if step.Action != test.want || desired.UpdateVoters || step.Action == decide.Restart && step.Ordinal == 0 {
 			t.Errorf("%s: step = %+v, want action %q on an updated voter, with the last good template", name, step, test.want)

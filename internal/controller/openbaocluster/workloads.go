@@ -4,10 +4,8 @@ import (
 	"context"
 	"errors"
 
-	"k8s.io/apimachinery/pkg/api/meta"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
-	"github.com/baokms/baokms/api/v1alpha1"
 	"github.com/baokms/baokms/internal/controller/openbaocluster/decide"
 	"github.com/baokms/baokms/internal/controller/openbaocluster/render"
 )
@@ -89,9 +87,9 @@ func (r *workloadReconciler) reconcile(ctx context.Context, workloads workloadSt
 	}
 
 	planner := newRolloutPlanner(r.clusterScope, r.tls, observed, r.plan.phase, revisions, r.restartsBlocked, upgrade.blocked)
-	step := planner.planNextStep(&desired)
+	step, isComplete := planner.planNextStep(&desired)
 	planner.selectTemplates(&desired, step)
-	rollout.complete = step.Converged && meta.IsStatusConditionTrue(c.Status.Conditions, v1alpha1.ConditionRaftHealthy)
+	rollout.complete = isComplete
 
 	objects := newObjectReconciler(r.clusterScope, observed, revisions, r.restartsBlocked)
 	if applied, err := objects.reconcile(ctx, effective, desired); !applied {
