@@ -1,16 +1,8 @@
 package architecture
 
 import (
-	"bytes"
-	"encoding/json"
-	"go/ast"
-	"go/importer"
-	"go/parser"
-	"go/token"
 	"go/types"
-	"io"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"testing"
@@ -18,59 +10,11 @@ import (
 
 const openBaoAPI = "github.com/openbao/openbao/api/v2"
 
-// compiledPackage is the output of `go list -export` for one package.
-type compiledPackage struct {
-	ImportPath, Dir, Export string
-	GoFiles                 []string
-}
-
-// clientChecker finds the code that constructs an OpenBao client. It uses type information, so that
-// it recognizes methods and renamed imports.
-type clientChecker struct {
-	fset     *token.FileSet
-	packages map[string]compiledPackage
-	importer types.Importer
-}
-
-// newClientChecker compiles the given packages and their dependencies.
-func newClientChecker(t *testing.T, paths ...string) *clientChecker {
-	t.Helper()
-	cmd := exec.Command("go", append([]string{"list", "-export", "-deps", "-json=ImportPath,Dir,Export,GoFiles"}, paths...)...)
-	cmd.Dir, cmd.Stderr = "../..", t.Output()
-	out, err := cmd.Output()
-	if err != nil {
-		t.Fatalf("go list: %v", err)
-	}
-	c := &clientChecker{fset: token.NewFileSet(), packages: map[string]compiledPackage{}}
-	for decoder := json.NewDecoder(bytes.NewReader(out)); decoder.More(); {
-		var p compiledPackage
-		if err := decoder.Decode(&p); err != nil {
-			t.Fatal(err)
-		}
-		c.packages[p.ImportPath] = p
-	}
-	c.importer = importer.ForCompiler(c.fset, "gc", func(path string) (io.ReadCloser, error) {
-		return os.Open(c.packages[path].Export)
-	})
-	return c
-}
-
 // findConstructors returns the position and name of each use of a constructor in the package that
 // consists of the given files.
-func (c *clientChecker) findConstructors(t *testing.T, dir string, names ...string) []string {
+func (c *typeChecker) findConstructors(t *testing.T, dir string, names ...string) []string {
 	t.Helper()
-	var files []*ast.File
-	for _, name := range names {
-		file, err := parser.ParseFile(c.fset, filepath.Join(dir, name), nil, parser.SkipObjectResolution)
-		if err != nil {
-			t.Fatal(err)
-		}
-		files = append(files, file)
-	}
-	info := &types.Info{Uses: map[*ast.Ident]types.Object{}}
-	if _, err := (&types.Config{Importer: c.importer}).Check(dir, c.fset, files, info); err != nil {
-		t.Fatal(err)
-	}
+	_, info := c.check(t, dir, names...)
 	var found []string
 	for identifier, object := range info.Uses {
 		if isClientConstructor(object) {
@@ -112,7 +56,7 @@ func TestOnlyBaoClientConstructsOpenBaoClients(t *testing.T) {
 	if !slices.Contains(paths, owner) {
 		t.Fatalf("%s does not import %s; update this test", owner, openBaoAPI)
 	}
-	checker := newClientChecker(t, paths...)
+	checker := newTypeChecker(t, paths...)
 	for _, path := range paths {
 		p := checker.packages[path]
 		if found := checker.findConstructors(t, p.Dir, p.GoFiles...); path != owner && len(found) > 0 {
@@ -122,7 +66,7 @@ func TestOnlyBaoClientConstructsOpenBaoClients(t *testing.T) {
 }
 
 func TestClientCheckerDetectsConstructors(t *testing.T) {
-	checker := newClientChecker(t, openBaoAPI)
+	checker := newTypeChecker(t, openBaoAPI)
 	for name, c := range map[string]struct {
 		importName, code string
 		want             int

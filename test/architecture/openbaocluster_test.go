@@ -1,133 +1,140 @@
 package architecture
 
 import (
+	"fmt"
 	"go/ast"
-	"go/parser"
 	"go/token"
+	"go/types"
+	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 )
 
-// parseOpenBaoCluster returns the files of the OpenBaoCluster controller, without its tests.
-func parseOpenBaoCluster(t *testing.T) (*token.FileSet, []*ast.File) {
-	t.Helper()
-	paths, err := filepath.Glob("../../internal/controller/openbaocluster/*.go")
-	if err != nil || len(paths) == 0 {
-		t.Fatalf("found no source files (error: %v)", err)
-	}
-	positions := token.NewFileSet()
-	var files []*ast.File
-	for _, path := range paths {
-		if strings.HasSuffix(path, "_test.go") {
-			continue
-		}
-		file, err := parser.ParseFile(positions, path, nil, parser.SkipObjectResolution)
-		if err != nil {
-			t.Fatal(err)
-		}
-		files = append(files, file)
-	}
-	return positions, files
-}
+// scopeType holds what all steps of the OpenBaoCluster controller share.
+const scopeType = "clusterScope"
 
-// findNodes returns the nodes of type N in the given syntax trees.
-func findNodes[N, Root ast.Node](roots ...Root) []N {
-	var found []N
-	for _, root := range roots {
-		for node := range ast.Preorder(root) {
-			if match, ok := node.(N); ok {
-				found = append(found, match)
-			}
-		}
-	}
-	return found
-}
+// scopeOutputs are the fields of scopeType in which the steps record their results.
+var scopeOutputs = []string{"cluster", "requeueAfter"}
 
-// selectorPath returns the names in an expression such as *a.b[i].c, which are a, b and c. It
-// returns nil unless the expression starts with a name.
-func selectorPath(expr ast.Expr) []string {
-	switch expr := expr.(type) {
-	case *ast.Ident:
-		return []string{expr.Name}
-	case *ast.StarExpr:
-		return selectorPath(expr.X)
-	case *ast.IndexExpr:
-		return selectorPath(expr.X)
-	case *ast.SelectorExpr:
-		if path := selectorPath(expr.X); path != nil {
-			return append(path, expr.Sel.Name)
+// asStep returns the fields of t, or of its element type, if it is scopeType or has a field of that
+// type. Otherwise it returns nil.
+func asStep(t types.Type) *types.Struct {
+	named := asNamed(t)
+	if named == nil {
+		return nil
+	}
+	fields, isStruct := named.Underlying().(*types.Struct)
+	if !isStruct {
+		return nil
+	}
+	isScope := func(n *types.Named) bool { return n != nil && n.Obj().Name() == scopeType }
+	for field := range fields.Fields() {
+		if isScope(named) || isScope(asNamed(field.Type())) {
+			return fields
 		}
 	}
 	return nil
 }
 
-// typeName returns the name of a type or of a pointer's element type.
-func typeName(expr ast.Expr) string { return strings.Join(selectorPath(expr), ".") }
+func asNamed(t types.Type) *types.Named {
+	if pointer, ok := t.(*types.Pointer); ok {
+		t = pointer.Elem()
+	}
+	named, _ := t.(*types.Named)
+	return named
+}
 
-// findWrites returns the expressions that body assigns, increments or takes the address of.
-func findWrites(body *ast.BlockStmt) []ast.Expr {
-	var writes []ast.Expr
-	for node := range ast.Preorder(body) {
-		switch node := node.(type) {
-		case *ast.AssignStmt:
-			writes = append(writes, node.Lhs...)
-		case *ast.IncDecStmt:
-			writes = append(writes, node.X)
-		case *ast.UnaryExpr:
-			if node.Op == token.AND {
-				writes = append(writes, node.X)
+// findWrites returns the expressions that node assigns, increments or takes the address of.
+func findWrites(node ast.Node) []ast.Expr {
+	switch node := node.(type) {
+	case *ast.AssignStmt:
+		return node.Lhs
+	case *ast.IncDecStmt:
+		return []ast.Expr{node.X}
+	case *ast.UnaryExpr:
+		if node.Op == token.AND {
+			return []ast.Expr{node.X}
+		}
+	}
+	return nil
+}
+
+// findStepField returns the field of a step that an expression such as step.a[i].b is part of, or an
+// empty string.
+func findStepField(info *types.Info, expr ast.Expr) string {
+	switch expr := ast.Unparen(expr).(type) {
+	case *ast.StarExpr:
+		return findStepField(info, expr.X)
+	case *ast.IndexExpr:
+		return findStepField(info, expr.X)
+	case *ast.SelectorExpr:
+		if asStep(info.TypeOf(expr.X)) != nil {
+			return expr.Sel.Name
+		}
+		return findStepField(info, expr.X)
+	}
+	return ""
+}
+
+// findIncompleteSteps describes each place in a package that omits a field when it constructs a
+// step, or sets a field later. It also returns the number of constructions.
+func (c *typeChecker) findIncompleteSteps(t *testing.T, dir string, names ...string) (problems []string, constructed int) {
+	t.Helper()
+	files, info := c.check(t, dir, names...)
+	for _, file := range files {
+		for node := range ast.Preorder(file) {
+			for _, write := range findWrites(node) {
+				if field := findStepField(info, write); field != "" && !slices.Contains(scopeOutputs, field) {
+					problems = append(problems, fmt.Sprintf("%s: %s is set after construction", c.fset.Position(write.Pos()), field))
+				}
+			}
+			if literal, ok := node.(*ast.CompositeLit); ok && asStep(info.TypeOf(literal)) != nil {
+				constructed++
+				if len(literal.Elts) != asStep(info.TypeOf(literal)).NumFields() {
+					problems = append(problems, fmt.Sprintf("%s: a field is missing", c.fset.Position(literal.Pos())))
+				}
 			}
 		}
 	}
-	return writes
+	return problems, constructed
 }
 
-// A field that one method sets and another reads makes the order of their calls an unwritten rule.
-func TestOpenBaoClusterMethodsDoNotSetFields(t *testing.T) {
-	longLivedTypes := []string{"Reconciler", "tokenSource"}
-	outputs := []string{"cluster", "requeueAfter"}
-	positions, files := parseOpenBaoCluster(t)
-	for _, method := range findNodes[*ast.FuncDecl](files...) {
-		if method.Recv == nil {
-			continue
-		}
-		receiver := method.Recv.List[0]
-		if len(receiver.Names) == 0 || slices.Contains(longLivedTypes, typeName(receiver.Type)) {
-			continue
-		}
-		for _, write := range findWrites(method.Body) {
-			if path := selectorPath(write); len(path) > 1 && path[0] == receiver.Names[0].Name && !slices.Contains(outputs, path[1]) {
-				t.Errorf("%s: %s sets %s; return the value, and pass it to the step that needs it",
-					positions.Position(write.Pos()), method.Name, strings.Join(path, "."))
-			}
-		}
+// A field that one step sets and another reads makes their order an unwritten rule.
+func TestOpenBaoClusterStepsAreCompleteAtConstruction(t *testing.T) {
+	const path = module + "internal/controller/openbaocluster"
+	checker := newTypeChecker(t, path)
+	p := checker.packages[path]
+	problems, constructed := checker.findIncompleteSteps(t, p.Dir, p.GoFiles...)
+	if constructed < 2 {
+		t.Fatalf("no type contains a %s; update this test", scopeType)
+	}
+	for _, problem := range problems {
+		t.Errorf("%s; return the value, and pass it to the constructor of the step that needs it", problem)
 	}
 }
 
-// A step is a struct that embeds clusterScope.
-func TestOpenBaoClusterStepsAreConstructedWithAllFields(t *testing.T) {
-	const scope = "clusterScope"
-	positions, files := parseOpenBaoCluster(t)
-	fieldCounts := map[string]int{}
-	for _, spec := range findNodes[*ast.TypeSpec](files...) {
-		structType, ok := spec.Type.(*ast.StructType)
-		if !ok {
-			continue
+func TestIncompleteStepsAreDetected(t *testing.T) {
+	const declarations = `package p
+type clusterScope struct{ cluster *struct{ Status int }; shared int }
+type step struct{ *clusterScope; input struct{ values []int } }
+`
+	checker := newTypeChecker(t, "errors")
+	for code, want := range map[string]int{
+		`func (s *step) run() { s.input.values = nil }`:             1,
+		`func (s *step) run() { s.input.values[0]++ }`:              1,
+		`func (s *step) run() { s.shared = 1 }`:                     1,
+		`func load(s *step) { _ = &s.input }`:                       1,
+		`func run(sc *clusterScope) { _ = step{clusterScope: sc} }`: 1,
+		`func (s *step) run() { s.cluster.Status = 1 }`:             0,
+		`func (s *step) run() { v := s.input; v.values = nil }`:     0,
+	} {
+		dir := t.TempDir()
+		if err := os.WriteFile(filepath.Join(dir, "p.go"), []byte(declarations+code), 0o600); err != nil {
+			t.Fatal(err)
 		}
-		isStep := slices.ContainsFunc(structType.Fields.List, func(field *ast.Field) bool { return typeName(field.Type) == scope })
-		if isStep || spec.Name.Name == scope {
-			fieldCounts[spec.Name.Name] = structType.Fields.NumFields()
-		}
-	}
-	if len(fieldCounts) < 2 {
-		t.Fatalf("no type embeds %s; update this test", scope)
-	}
-	for _, literal := range findNodes[*ast.CompositeLit](files...) {
-		name := typeName(literal.Type)
-		if want, isStep := fieldCounts[name]; isStep && len(literal.Elts) != want {
-			t.Errorf("%s: %s is constructed with %d of its %d fields", positions.Position(literal.Pos()), name, len(literal.Elts), want)
+		if problems, _ := checker.findIncompleteSteps(t, dir, "p.go"); len(problems) != want {
+			t.Errorf("%s: found %q, want %d problems", code, problems, want)
 		}
 	}
 }
