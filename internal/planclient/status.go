@@ -29,8 +29,11 @@ type WaitOptions struct {
 //
 // It always returns the last state that it read. The error wraps the last refusal or failed read.
 func (c *Client) WaitForPlans(ctx context.Context, plans []v1alpha1.KMSRotationPlan, o WaitOptions) ([]v1alpha1.KMSRotationPlan, error) {
-	waitCtx, cancel := context.WithTimeout(ctx, o.Timeout)
+	// waitCtx has no deadline, because the client's rate limiter would fail shortly before it, and
+	// that error would replace the reason for waiting.
+	waitCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	defer time.AfterFunc(o.Timeout, cancel).Stop()
 	result := o.Requirement.check(plans, time.Now())
 	for result != nil && o.Timeout > 0 && !errors.Is(result, errNeedsOperator) {
 		o.OnWait(result)
