@@ -121,7 +121,7 @@ func describeVerdict(verdict metrics.Verdict) report.Check {
 	case metrics.ReasonUndatedPlaintext:
 		return newWarning(reasonPlaintextWrites,
 			"the API server wrote plaintext either before or after its last configuration reload: "+resources,
-			"also pass --encryption-config; before Kubernetes 1.34, restart kube-apiserver to reset its counters")
+			"with Kubernetes 1.34 or later, pass --encryption-config; otherwise restart kube-apiserver to reset its counters")
 	case metrics.ReasonNoEncryptedWrites:
 		return newWarning(reasonNoEncryptedWrites,
 			"the API server has not encrypted an object with this provider since it loaded its configuration",
@@ -130,5 +130,6 @@ func describeVerdict(verdict metrics.Verdict) report.Check {
 	// Both sources were read, so the remaining reason is ReasonUnattributedPlaintext.
 	return newUnknown(reasonUnattributed,
 		"the API server has made both encrypted and plaintext writes, and does not count them by resource",
-		"run 'bao-kms-manager evidence' to check the stored data")
+		"run 'bao-kms-manager evidence' to check the stored data; unless the EncryptionConfiguration excludes a resource, "+
+			"restarting kube-apiserver resets its counters and resolves this check")
 }
