@@ -42,7 +42,7 @@ func readEncryptionConfig(path string) (*encryptionconfig.Config, report.Check) 
 	}
 	c, err := encryptionconfig.Parse(data)
 	if invalid, ok := errors.AsType[*encryptionconfig.Error](err); ok {
-		return nil, newFailure(reasonEncryptionInvalid, "kube-apiserver rejects this EncryptionConfiguration: "+invalid.Cause(), invalid.Fix)
+		return nil, newFailure(reasonEncryptionInvalid, "the EncryptionConfiguration is invalid: "+invalid.Cause(), invalid.Fix)
 	}
 	return c, report.Check{}
 }

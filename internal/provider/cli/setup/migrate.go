@@ -76,7 +76,7 @@ func readMigrationSource(path string) (s migrationSource) {
 	}
 	parsed, err := encryptionconfig.Parse(s.content)
 	if invalid, ok := errors.AsType[*encryptionconfig.Error](err); ok {
-		s.problem, s.fix = "kube-apiserver rejects: "+invalid.Cause(), invalid.Fix
+		s.problem, s.fix = "is not a valid EncryptionConfiguration: "+invalid.Cause(), invalid.Fix
 		return s
 	}
 	s.config = *parsed
