@@ -68,7 +68,8 @@ kubectl delete lease bao-kms-openbao`)
 	return initial
 }
 
-// testLifecycle runs maintenance and failure scenarios on the initialized "bao" cluster.
+// testLifecycle runs maintenance scenarios on the initialized "bao" cluster. The longer recovery
+// scenarios are in test/nightly/node.
 func testLifecycle(f *nodetest.OpenBao, initial *v1alpha1.OpenBaoCluster) {
 	t := f.T
 	// Installing a provider creates the Transit key, which must survive all following steps.
@@ -93,56 +94,12 @@ func testLifecycle(f *nodetest.OpenBao, initial *v1alpha1.OpenBaoCluster) {
 	if current := f.ListVoterPods(); current != pods {
 		t.Errorf("CA rotation or failover replaced pods; before:\n%s\nafter:\n%s", pods, current)
 	}
-	// Behavior 19.
-	f.RunStep("rejoins the first voter with an empty volume", func() {
-		f.Run("kubectl annotate pvc data-bao-0 kms.baokms.io/replace=yes")
-		f.WaitFor("pod bao-0 to be replaced", func() bool {
-			return !strings.Contains(pods, strings.Fields(f.Run("kubectl get pod bao-0 -o jsonpath='{.metadata.uid}' || true") + " none")[0])
-		})
-		f.WaitReady()
-	})
-	// Behavior 25 covers scaling and eviction.
+	// Behavior 25.
 	f.RunStep("scales up to five voters", func() { scaleVoters(f, 5) })
 	f.RunStep("scales down to three voters", func() { scaleVoters(f, 3) })
-	f.RunStep("allows only one eviction at a time", func() {
-		evict := func(pod string) string {
-			return f.Run(`kubectl create --raw /api/v1/namespaces/baokms-openbao/pods/` + pod + `/eviction -f - \
-				<<< '{"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "` + pod + `"}}' 2>&1 || true`)
-		}
-		first, second := evict("bao-1"), evict("bao-2")
-		if !strings.Contains(first, "Success") || !strings.Contains(second, "disruption budget") {
-			f.T.Errorf("evictions returned %q and %q, want a success and a disruption budget violation", first, second)
-		}
-		f.WaitFor("three healthy voters", func() bool {
-			return f.GetCluster().Status.Summary == "3/3" && strings.Count(f.ListVoterPods(), "\n") == 3
-		})
-		f.WaitReady()
-	})
-	f.RunStep("reverts scaling the StatefulSet to zero", func() {
-		f.Run("kubectl scale statefulset/bao --replicas=0")
-		f.WaitFor("three healthy voters", func() bool {
-			return f.GetCluster().Status.Summary == "3/3" && strings.Count(f.ListVoterPods(), "\n") == 3
-		})
-		f.WaitReady()
-	})
-	f.RunStep("recovers from retained volumes after deletion", func() {
-		if out := f.Run("! kubectl delete bao bao 2>&1"); !strings.Contains(out, "kms.baokms.io/confirm-deletion=bao") {
-			f.T.Errorf("deletion error = %q, want it to name the confirm-deletion annotation", out)
-		}
-		f.Run(`kubectl annotate bao bao kms.baokms.io/confirm-deletion=bao
-kubectl delete bao bao
-kubectl wait --for=delete --timeout=2m pod --selector kms.baokms.io/openbao=bao
-kubectl delete pvc --selector kms.baokms.io/openbao=bao`)
-		f.Apply(f.Spec)
-		f.WaitFor("DataLost", func() bool { return strings.HasPrefix(f.GetCondition("bao", "Initialized"), "DataLost: ") })
-		f.RunGuide("rebind-volumes")
-		f.WaitReady()
-		f.Run("until bao status; do sleep 0.2; done &>/dev/null") // the load balancer was also re-created
-	})
 	if current := f.GetCluster(); current.Status.ClusterID != initial.Status.ClusterID {
 		t.Errorf("OpenBao was reinitialized: cluster ID = %s, want %s", current.Status.ClusterID, initial.Status.ClusterID)
 	}
-	f.RunStep("recovers from quorum loss", func() { testQuorumRecovery(f) })
 	f.Run("bao read transit-kms/keys/workload-a")
 }
 

@@ -1,4 +1,5 @@
-// Package node_test injects faults into the installer and into OpenBaoClusters on real nodes.
+// Package node_test runs the long scenarios and injected faults of the installer and of
+// OpenBaoClusters on real nodes.
 package node_test
 
 import (

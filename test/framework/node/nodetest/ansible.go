@@ -10,16 +10,17 @@ import (
 
 const ansibleGuide = "install/ansible.md"
 
-// RunAnsible follows docs/install/ansible.md on kubeadm hosts that have Kubespray's files.
-func RunAnsible(t *testing.T, hosts int) {
-	RequireRoot(t)
-	c := newCluster(t, hosts)
-	c.createControlPlane("")
+// RunAnsible encrypts one kubeadm host with the playbook of docs/install/ansible.md.
+func RunAnsible(t *testing.T) {
+	c, playbook := newAnsibleCluster(t, 1)
+	c.encryptWithPlaybook(playbook)
+}
+
+// RunKubespray follows docs/install/ansible.md on kubeadm hosts that have Kubespray's files, and
+// repeats the play before and after an upgrade.
+func RunKubespray(t *testing.T, hosts int) {
+	c, playbook := newAnsibleCluster(t, hosts)
 	first := c.hosts[0]
-	first.createSecret(t, "before")
-	c.run(c.readGuide(quickStart, "extract", "init", "configure-openbao"))
-	c.installAnsible()
-	playbook := strings.TrimSpace(c.readGuide(ansibleGuide, "playbook"))
 
 	// The play fails until the inventory has the settings, and then skips the remaining hosts.
 	first.Run(t, "touch /etc/kubernetes/{kubelet.env,kubeadm-config.yaml}")
@@ -36,11 +37,7 @@ func RunAnsible(t *testing.T, hosts int) {
 	if len(c.hosts) > 1 {
 		c.interruptInstallation()
 	}
-	c.run(playbook)
-	for _, h := range c.hosts {
-		AssertEncryptedAndReadable(t, h.Node, "before")
-		h.assertNoPlaintext(t, etcdDatabase)
-	}
+	c.encryptWithPlaybook(playbook)
 
 	const describe = `pidof kube-apiserver bao-kms-provider
 		find /etc/kubernetes /etc/openbao-kms /usr/local/bin -type f -printf '%p %C@\n' | sort`
@@ -57,6 +54,28 @@ func RunAnsible(t *testing.T, hosts int) {
 	AssertEncryptedAndReadable(t, first.Node, "before", "upgraded")
 	if got := countUnchangedHosts(c.run(playbook)); got != len(c.hosts) {
 		t.Errorf("the run after the upgrade reports no changes on %d hosts, want %d", got, len(c.hosts))
+	}
+}
+
+// newAnsibleCluster returns an unencrypted cluster that has the Secret "before", and the command
+// that runs the playbook.
+func newAnsibleCluster(t *testing.T, hosts int) (c *cluster, playbook string) {
+	t.Helper()
+	RequireRoot(t)
+	c = newCluster(t, hosts)
+	c.createControlPlane("")
+	c.hosts[0].createSecret(t, "before")
+	c.run(c.readGuide(quickStart, "extract", "init", "configure-openbao"))
+	c.installAnsible()
+	return c, strings.TrimSpace(c.readGuide(ansibleGuide, "playbook"))
+}
+
+func (c *cluster) encryptWithPlaybook(playbook string) {
+	c.t.Helper()
+	c.run(playbook)
+	for _, h := range c.hosts {
+		AssertEncryptedAndReadable(c.t, h.Node, "before")
+		h.assertNoPlaintext(c.t, etcdDatabase)
 	}
 }
 
