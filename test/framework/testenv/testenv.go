@@ -50,6 +50,14 @@ func CA(t testing.TB) *framework.CA {
 	return ca
 }
 
+// RequireOpenBao skips the test if Vault replaces OpenBao. feature names what the test needs.
+func RequireOpenBao(t testing.TB, feature string) {
+	t.Helper()
+	if framework.UsesVault() {
+		t.Skip("only OpenBao supports " + feature) //nolint:forbidigo // No prerequisite is missing.
+	}
+}
+
 // OpenBao starts OpenBao. Dir defaults to a temporary directory.
 func OpenBao(t testing.TB, o framework.OpenBaoOptions) *framework.OpenBao {
 	t.Helper()

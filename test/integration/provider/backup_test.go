@@ -96,6 +96,7 @@ func (f *backupFixture) assertCheck(code int, reasons string, flags ...string) e
 }
 
 func TestBackupCheckDecryptsEachSeed(t *testing.T) {
+	testenv.RequireOpenBao(t, "soft deletion of keys")
 	t.Parallel()
 	f := newBackupFixture(t)
 	if check := f.assertCheck(0, "", f.socketFlag()); !strings.Contains(check.Observed, "1 of 1") {

@@ -14,6 +14,7 @@ import (
 )
 
 func TestExternalKeyIsReportedAsUnsupported(t *testing.T) {
+	testenv.RequireOpenBao(t, "external keys")
 	t.Parallel()
 	bao := kmstest.StartOpenBao(t)
 	// OpenBao's built-in transit plugin stands in for an HSM.

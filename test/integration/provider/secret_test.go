@@ -17,12 +17,14 @@ import (
 	"github.com/baokms/baokms/internal/testutil/poll"
 	"github.com/baokms/baokms/test/framework"
 	"github.com/baokms/baokms/test/framework/kmstest"
+	"github.com/baokms/baokms/test/framework/testenv"
 )
 
 // TestSecretLifecycle verifies the core data path. A Secret is stored encrypted in etcd and bound
 // to its key. It is readable after OpenBao is sealed and restarted, after the provider is stopped
 // or killed, and after the API server restarts.
 func TestSecretLifecycle(t *testing.T) {
+	testenv.RequireOpenBao(t, "the cluster ID in the node report")
 	t.Parallel()
 	c := kmstest.NewCluster(t)
 	n := c.StartNode(nil)
