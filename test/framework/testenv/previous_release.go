@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"github.com/baokms/baokms/internal/testutil/prereq"
-	"github.com/baokms/baokms/test/framework"
 )
 
 // baselineCommit is the version that upgrade tests start from until a release is tagged.
@@ -19,10 +18,7 @@ const baselineCommit = "55a5a01ff05f22d21934cf9518f7016ab988c595"
 // reported as a missing prerequisite.
 func PreviousRelease(t testing.TB) string {
 	t.Helper()
-	root, err := framework.Root()
-	if err != nil {
-		t.Fatal(err)
-	}
+	root := Binaries(t).Root
 	release := baselineCommit
 	describe := exec.CommandContext(t.Context(), "git", "-C", root, "describe", "--tags", "--abbrev=0", "--match=v*", "HEAD^")
 	if tag, err := describe.Output(); err == nil {
