@@ -63,7 +63,7 @@ func TestRewriteWithPlanInManagementCluster(t *testing.T) {
 	})
 
 	args := []string{"secrets", "--plan-name=workload", "--plan-kubeconfig=" + management.Kubeconfig()}
-	kmstest.StartRewrite(t, workload, args...).AssertExit(t, 4, "KMSRotationPlan workload")
+	kmstest.StartRewrite(t, workload, args...).AssertExit(t, 6, "KMSRotationPlan workload") // the plan has no status yet
 	kubectl("", "patch", "krp", "workload", "--subresource=status", "--type=merge", "--patch", fmt.Sprintf(remotePlanStatus, keyIDHash))
 	kmstest.StartRewrite(t, management, args...).AssertExit(t, 4, "--plan-context")
 	kmstest.StartRewrite(t, workload, append(args, "--dry-run")...).AssertExit(t, 0)
