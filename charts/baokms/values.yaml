@@ -118,7 +118,7 @@ reporter:
   # the only host path mounted (read-only) and must contain no other files.
   reportSocket: /run/openbao-kms-report/report.sock
   # The GID of server.reportSocketGroup, added to the reporter's supplemental groups. Only the
-  # socket's owner and this group can connect. bao-kms-provider init uses 10002.
+  # socket's owner and this group can connect. kubectl baokms init uses 10002.
   # To check, run on a node: stat -c %g /run/openbao-kms-report/report.sock
   socketGroupID: 10002
   # Maximum time between reads of the report socket.

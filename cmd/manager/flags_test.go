@@ -27,8 +27,8 @@ func TestBothBinariesFollowFlagConvention(t *testing.T) {
 func TestCommandsThatPrintResultsAcceptOutputFlag(t *testing.T) {
 	list := listFlagsOfBothBinaries(t)
 	for binary, commands := range map[string]string{
-		"bao-kms-provider": "benchmark config doctor init probe restore-versions retire-versions verify-rotation version",
-		"bao-kms-manager":  "evidence install rewrite status version",
+		"bao-kms-provider": "benchmark config doctor probe restore-versions retire-versions verify-rotation version",
+		"bao-kms-manager":  "evidence init install rewrite status version",
 	} {
 		for command := range strings.FieldsSeq(commands) {
 			if !strings.Contains(list, binary+" "+command+"\toutput\t") {

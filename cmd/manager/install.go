@@ -27,7 +27,7 @@ func (a *app) installCommand() *cobra.Command {
 		Short: "Enable encryption on this kubeadm control-plane node",
 		Long: `install sets up the provider and configures the API server on this node. Run it
 as root, on one control-plane node at a time. BUNDLE is the node's archive from
-'bao-kms-provider init', or - for standard input. Later runs can omit it.
+'kubectl baokms init', or - for standard input. Later runs can omit it.
 
 Each run advances the node by one stage, if all other API servers have reached
 its current stage. A single control-plane node needs only one run.

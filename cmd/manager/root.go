@@ -24,7 +24,7 @@ it, and only the install command changes a node.`,
   # Re-encrypt all Secrets with the active key
   bao-kms-manager rewrite secrets`,
 	}
-	cli.AddGroup(root, "Setup", a.installCommand())
+	cli.AddGroup(root, "Setup", a.initCommand(), a.installCommand())
 	cli.AddGroup(root, "Inspection", a.statusCommand(), a.evidenceCommand())
 	cli.AddGroup(root, "Key Rotation", a.rewriteCommand(), a.retireCommand())
 	root.AddCommand(cli.NewVersionCommand(program, view.APIVersion))

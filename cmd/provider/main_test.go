@@ -345,9 +345,8 @@ func TestUnwritableOutput(t *testing.T) {
 // If the report cannot be written, the error states which changes were made.
 func TestUnwritableReport(t *testing.T) {
 	for name, r := range map[string]*output.Report{
-		"plan applied":    {Change: &output.Change{Applied: true, NextStateHash: "sha256:1"}},
-		"plan only":       {Change: &output.Change{NextStateHash: "sha256:1"}},
-		"files generated": {Files: []output.File{{Name: "a"}}},
+		"plan applied": {Change: &output.Change{Applied: true, NextStateHash: "sha256:1"}},
+		"plan only":    {Change: &output.Change{NextStateHash: "sha256:1"}},
 	} {
 		a := &app{stdout: failingWriter{}, getenv: func(string) string { return "" }}
 		for _, format := range []string{cli.Text, cli.JSON} {

@@ -12,7 +12,6 @@ import (
 	"github.com/baokms/baokms/internal/provider/cli/doctor"
 	"github.com/baokms/baokms/internal/provider/cli/output"
 	"github.com/baokms/baokms/internal/provider/config"
-	"github.com/baokms/baokms/internal/text"
 	"github.com/baokms/baokms/internal/version"
 )
 
@@ -61,11 +60,8 @@ func (a *app) handleResult(r *output.Report, err error, format string) error {
 // wrapWriteError describes a failure to print r. If the command made changes, the error states
 // this, so that the user does not assume that the operation failed.
 func wrapWriteError(r *output.Report, err error) error {
-	switch {
-	case r.Change != nil && r.Applied:
+	if r.Change != nil && r.Applied {
 		return fmt.Errorf("the plan was applied and the state hash is now %s, but writing the report failed: %w", r.NextStateHash, err)
-	case len(r.Files) > 0:
-		return fmt.Errorf("the files were generated, but writing the report failed: %w; remove the directory before running init again", err)
 	}
 	return fmt.Errorf("writing the report failed: %w", err)
 }
@@ -74,22 +70,7 @@ func (a *app) writeReport(r *output.Report, format string) error {
 	if format == cli.JSON {
 		return cli.WriteJSON(a.stdout, r)
 	}
-	return output.WriteText(a.stdout, r, a.textStyle())
-}
-
-// maxTextWidth limits the line length on wide terminals, for readability.
-const maxTextWidth = 100
-
-// textStyle returns the style for standard output. Color requires a terminal and an unset NO_COLOR.
-func (a *app) textStyle() text.Style {
-	columns, terminal := cli.TerminalColumns(a.stdout)
-	if !terminal {
-		return text.Style{}
-	}
-	return text.Style{
-		Color: a.getenv("NO_COLOR") == "" && a.getenv("TERM") != "dumb",
-		Width: min(columns, maxTextWidth),
-	}
+	return output.WriteText(a.stdout, r, cli.TextStyle(a.stdout, a.getenv))
 }
 
 // missingFlagsError returns a usage error for missing required flags.

@@ -4,7 +4,7 @@
 #
 # Prerequisites on each node:
 #   - The provider serves the report socket. Set `server.reportSocketPath`, or use
-#     `bao-kms-provider init`.
+#     `kubectl baokms init`.
 #   - `supplementalGroups` below contains the GID of `server.reportSocketGroup`, which must be the
 #     same on all nodes. To check, run: stat -c %g /run/openbao-kms-report
 apiVersion: apps/v1

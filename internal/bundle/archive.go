@@ -84,7 +84,7 @@ func ReadFile(path string) (*Bundle, error) {
 func Read(r io.Reader) (*Bundle, error) {
 	b, err := parseArchive(io.LimitReader(r, maxBytes))
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w; use an unmodified archive from this release's 'bao-kms-provider init'", ErrInvalid, err)
+		return nil, fmt.Errorf("%w: %w; use an unmodified archive from this release's 'kubectl baokms init'", ErrInvalid, err)
 	}
 	return b, nil
 }

@@ -1,4 +1,4 @@
-// Package bundle defines the archive that `bao-kms-provider init` writes for each control-plane node
+// Package bundle defines the archive that `kubectl baokms init` writes for each control-plane node
 // and that `kubectl baokms install` reads.
 //
 // A bundle is an uncompressed tar file without directories. Its first entry, bundle.json, describes

@@ -28,6 +28,21 @@ func TerminalColumns(w io.Writer) (int, bool) {
 	return int(size.Col), true
 }
 
+// maxTextWidth limits the line length on wide terminals, for readability.
+const maxTextWidth = 100
+
+// TextStyle returns the style for reports on w. Color requires a terminal and an unset NO_COLOR.
+func TextStyle(w io.Writer, getenv func(string) string) text.Style {
+	columns, terminal := TerminalColumns(w)
+	if !terminal {
+		return text.Style{}
+	}
+	return text.Style{
+		Color: getenv("NO_COLOR") == "" && getenv("TERM") != "dumb",
+		Width: min(columns, maxTextWidth),
+	}
+}
+
 // Progress displays a single-line progress indicator on a terminal. The zero value displays
 // nothing. It is safe for concurrent use.
 type Progress struct {

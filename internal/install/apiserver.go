@@ -28,7 +28,7 @@ func (i *installer) readStage() (stage Stage, err error) {
 			"use this cluster's bundle, or restore the flag --" + configFlag)
 	default:
 		return 0, refuse("the API server uses %s, which does not match the bundle for cluster %s; use this cluster's bundle, "+
-			"or pass that file to 'bao-kms-provider init --migrate-from' to replace its providers", i.manifest.hostPath(configFlag), i.spec.Cluster)
+			"or pass that file to 'kubectl baokms init --migrate-from' to replace its providers", i.manifest.hostPath(configFlag), i.spec.Cluster)
 	}
 }
 

@@ -53,7 +53,7 @@ func (i *installer) loadBundle() (err error) {
 	case i.Bundle != nil:
 		i.spec, err = newSpec(i.Bundle)
 	case errors.Is(err, fs.ErrNotExist):
-		err = refuse("no bundle is installed on this node; pass the node's archive from 'bao-kms-provider init'")
+		err = refuse("no bundle is installed on this node; pass the node's archive from 'kubectl baokms init'")
 	case err == nil:
 		i.spec, err = newSpec(i.saved)
 	}

@@ -76,7 +76,7 @@ func (c *Client) ReadPlans(ctx context.Context, name string) ([]v1alpha1.KMSRota
 		return nil, fmt.Errorf("reading KMSRotationPlans: %w", err)
 	case len(plans.Items) == 0:
 		return nil, errors.New("the cluster has no KMSRotationPlan; " +
-			"apply the plan.yaml from 'bao-kms-provider init', or select another cluster with --context")
+			"apply the plan.yaml from 'kubectl baokms init', or select another cluster with --context")
 	}
 	return plans.Items, nil
 }

@@ -88,6 +88,13 @@ func TestProviderLinksNoKubernetesClient(t *testing.T) {
 	}
 }
 
+// The daemon on a node contains neither a certificate authority nor an administrator's client.
+func TestProviderLinksNoSetupCode(t *testing.T) {
+	for _, p := range listPackages(t, false, "./cmd/provider", "./internal/provider/...") {
+		assertNoDependency(t, p, module+"internal/setup", module+"internal/baoclient", openBaoAPI)
+	}
+}
+
 // Everything that the demo links is compiled before a newcomer sees the first encrypted Secret.
 func TestDemoLinksNoKubernetesClient(t *testing.T) {
 	for _, p := range listPackages(t, false, "./hack/demo") {
@@ -203,7 +210,7 @@ func TestProviderLayers(t *testing.T) {
 		{"config", "openbao", "status", "store"},
 		{"auth", "transit"},
 		{"backend", "kms", "observe", "watch"},
-		{"cli/benchmark", "cli/doctor", "cli/setup", "serve"},
+		{"cli/benchmark", "cli/doctor", "serve"},
 		{"cli/retire"},
 	}
 	layerOf := map[string]int{}

@@ -59,7 +59,7 @@ func Path(flag string, getenv func(string) string) string {
 // fileRule defines the safety requirements for the configuration file.
 var fileRule = files.Rule{
 	Description: "the configuration file", Forbid: files.Private, MaxSize: MaxSize,
-	MissingRemedy: "specify its path with --config or $" + EnvConfig + ", or create it with 'bao-kms-provider init'",
+	MissingRemedy: "specify its path with --config or $" + EnvConfig + ", or create it with 'kubectl baokms init'",
 }
 
 // Load reads the file at path, applies defaults and validates the result. The path must be absolute

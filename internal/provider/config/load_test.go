@@ -58,7 +58,7 @@ func TestLoadRejectsUnsafeFiles(t *testing.T) {
 	for _, c := range []struct{ path, command string }{
 		{writeConfig(t, buildYAML(), 0o660), "chmod 0640"},
 		{writeConfig(t, buildYAML(), 0o604), "chmod 0600"},
-		{writeConfig(t, buildYAML(), 0o600) + ".missing", "bao-kms-provider init"},
+		{writeConfig(t, buildYAML(), 0o600) + ".missing", "kubectl baokms init"},
 		{writeConfig(t, []byte(strings.Repeat("#", MaxSize+1)), 0o600), ""},
 	} {
 		cfg, err := Load(c.path)

@@ -1,4 +1,4 @@
-// Package setuptest installs the files that `bao-kms-provider init` generates on a simulated node,
+// Package setuptest installs the files that `kubectl baokms init` generates on a simulated node,
 // whose host paths are relocated to a temporary directory.
 package setuptest
 
@@ -17,8 +17,8 @@ import (
 	"github.com/baokms/baokms/internal/bundle"
 	"github.com/baokms/baokms/internal/provider/cli/doctor"
 	"github.com/baokms/baokms/internal/provider/cli/output"
-	"github.com/baokms/baokms/internal/provider/cli/setup"
 	"github.com/baokms/baokms/internal/provider/config"
+	"github.com/baokms/baokms/internal/setup"
 	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/internal/testutil/poll"
 	"github.com/baokms/baokms/internal/version"
@@ -27,7 +27,7 @@ import (
 )
 
 // InitTestdata is the testdata directory of init, relative to a suite two levels below test/.
-const InitTestdata = "../../../internal/provider/cli/setup/testdata/"
+const InitTestdata = "../../../internal/setup/testdata/"
 
 // Node is a simulated control plane node and its OpenBao server.
 type Node struct {
@@ -110,25 +110,12 @@ func (n *Node) RelocatePaths(text string) string {
 	).Replace(text)
 }
 
-// OpenBaoScript returns the output of `policy openbao --setup`, which must match the script that
-// init generated, except that only init knows the nodes that need a SecretID.
+// OpenBaoScript returns the script that init generated.
 func (n *Node) OpenBaoScript(t *testing.T) string {
 	t.Helper()
-	args := []string{"policy", "openbao", "--setup", "--backend", n.Options.Backend, "--config", filepath.Join(n.Dir, "config.yaml")}
-	if n.Options.AuthMethod == config.MethodCert {
-		args = append(args, "--cert-common-name", n.Options.CertCommonName)
-	}
-	for _, cidr := range n.Options.BoundCIDRs {
-		args = append(args, "--bound-cidrs", cidr)
-	}
-	out, err := exec.CommandContext(t.Context(), n.Binary, args...).CombinedOutput()
-	must.Succeed(t, err)
 	written, err := os.ReadFile(filepath.Join(n.Options.Dir, "openbao.sh"))
-	withoutNodes := strings.NewReplacer("private/nodes/NODE/", "", "/private/nodes/control-plane", "").Replace(string(written))
-	if err != nil || withoutNodes != string(out) {
-		t.Fatalf("openbao.sh differs from the output of policy openbao (read error: %v):\n%s", err, out)
-	}
-	return string(out)
+	must.Succeed(t, err)
+	return strings.NewReplacer("private/nodes/NODE/", "", "/private/nodes/control-plane", "").Replace(string(written))
 }
 
 // RunBaoScript runs shell commands with the bao or vault CLI authenticated by the root token.

@@ -13,8 +13,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/baokms/baokms/internal/provider/cli/setup"
 	"github.com/baokms/baokms/internal/provider/config"
+	"github.com/baokms/baokms/internal/setup"
 	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/test/framework/kmstest"
 	"github.com/baokms/baokms/test/framework/setuptest"

@@ -11,8 +11,8 @@ import (
 
 	"github.com/onsi/gomega"
 
-	"github.com/baokms/baokms/internal/provider/cli/setup"
 	"github.com/baokms/baokms/internal/provider/config"
+	"github.com/baokms/baokms/internal/setup"
 	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/internal/testutil/poll"
 	"github.com/baokms/baokms/internal/testutil/prereq"

@@ -133,7 +133,7 @@ func TestReporterDaemonSet(t *testing.T) {
 	if filepath.Dir(socket) != mount.MountPath {
 		t.Errorf("socket %q is not in the mounted directory %s", socket, mount.MountPath)
 	}
-	// The path must match the one that bao-kms-provider init configures.
+	// The path must match the one that kubectl baokms init configures.
 	if want := "/run/openbao-kms-report/report.sock"; socket != want {
 		t.Errorf("socket = %s, want %s", socket, want)
 	}

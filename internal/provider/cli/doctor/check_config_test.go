@@ -22,7 +22,7 @@ func TestMissingConfigNamesPathSource(t *testing.T) {
 	} {
 		e := newCheckEnv(Options{ConfigPath: missing,
 			Getenv: func(name string) string { return map[string]string{c.variable: c.value}[name] }})
-		wantFail("config_missing", c.wantSource, "bao-kms-provider init").assert(t, configValid, checkConfigValid(t.Context(), e))
+		wantFail("config_missing", c.wantSource, "kubectl baokms init").assert(t, configValid, checkConfigValid(t.Context(), e))
 	}
 	e := newCheckEnv(Options{ConfigPath: config.DefaultPath, Getenv: func(string) string { return "" }})
 	if got := e.describeConfigPath(); !strings.Contains(got, "default") {

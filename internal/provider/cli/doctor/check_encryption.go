@@ -92,7 +92,7 @@ func checkEncryptionProvider(_ context.Context, e *checkEnv) report.Check {
 				"set its endpoint to unix:// followed by the exact value of server.socketPath")
 		}
 		return newFailure(reasonProviderMissing, "no kms entry in the EncryptionConfiguration uses server.socketPath as its endpoint",
-			"run 'bao-kms-provider init' with this file as --migrate-from to generate the sequence of "+
+			"run 'kubectl baokms init' with this file as --migrate-from to generate the sequence of "+
 				"files that adds this provider")
 	}
 	forSecrets := c.ProvidersFor(encryptionconfig.Resource{Name: "secrets"})

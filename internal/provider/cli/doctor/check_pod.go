@@ -60,7 +60,7 @@ func checkPodVolumes(_ context.Context, e *checkEnv) report.Check {
 	}
 	pod := new(staticPod)
 	if yaml.Unmarshal(manifest, pod) != nil {
-		return newFailure(reasonNoVolume, "the static pod manifest is not valid YAML", "regenerate it with 'bao-kms-provider init'")
+		return newFailure(reasonNoVolume, "the static pod manifest is not valid YAML", "regenerate it with 'kubectl baokms init'")
 	}
 	type configuredPath struct{ field, path string }
 	paths := []configuredPath{
@@ -90,5 +90,5 @@ func checkPodVolumes(_ context.Context, e *checkEnv) report.Check {
 	}
 	return newFailure(reasonNoVolume, "the static pod does not mount the directory of "+joinWithAnd(missing),
 		"add the directory to the pod's volumes and volumeMounts at the same path, or regenerate "+
-			"the manifest with 'bao-kms-provider init'")
+			"the manifest with 'kubectl baokms init'")
 }

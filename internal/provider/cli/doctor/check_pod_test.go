@@ -41,7 +41,7 @@ spec:
 	expect("single-file mounts", wantWarn("single_file_volume", "openbao.caCertFile and auth.jwt.jwtFile", "directory"))
 	write(completeManifest)
 	e.config.Server.ReportSocketPath = "/run/openbao-kms-report/report.sock"
-	expect("report socket not mounted", wantFail("volume_missing", "of server.reportSocketPath;", "volumeMounts", "bao-kms-provider init"))
+	expect("report socket not mounted", wantFail("volume_missing", "of server.reportSocketPath;", "volumeMounts", "kubectl baokms init"))
 	write("spec: {containers: [{}]}")
 	expect("no mounts", wantFail("volume_missing",
 		"server.socketPath, server.reportSocketPath, state.path, openbao.caCertFile and auth.jwt.jwtFile"))

@@ -7,7 +7,7 @@ argument_specs:
         type: path
         required: true
       baokms_bundle_dir:
-        description: Absolute path of the directory that C(bao-kms-provider init) wrote.
+        description: Absolute path of the directory that C(kubectl baokms init) wrote.
         type: path
         required: true
       baokms_bundle:

@@ -1,14 +1,14 @@
-# Flags that 'bao-kms-provider init' reuses in later runs. The others are in config.yaml.
+# Flags that 'kubectl baokms init' reuses in later runs. The others are in config.yaml.
 name: workload-a
 fingerprint: cfg1.zMpHlC0CCkOLimhlZJ3Aay3jHAS7mwMv4lx7l1RmDBM
 flags:
   backend: openbao
   bound-cidrs: []
-  cert-common-name: ""
+  cert-common-name: control-plane-node
   cert-days: 1825
-  for: systemd
-  group-id: 10001
-  image: ""
+  for: static-pod
+  group-id: 981
+  image: registry.example.net/bao-kms-provider:v1.2.3
   new-cluster: false
   nodes:
     - control-plane
@@ -16,6 +16,6 @@ flags:
     - secrets
     - configmaps
     - '*.example.net'
-  user-id: 10001
+  user-id: 980
 inputs:
   - ca

@@ -1,12 +1,12 @@
-# Flags that 'bao-kms-provider init' reuses in later runs. The others are in config.yaml.
+# Flags that 'kubectl baokms init' reuses in later runs. The others are in config.yaml.
 name: workload-a
 fingerprint: cfg1.yHwIrx0S9XFM1Wd8NxPPnzOgVwBgTzQ1v0D3nhZhIDg
 flags:
   backend: openbao
   bound-cidrs: []
-  cert-common-name: control-plane-node
+  cert-common-name: ""
   cert-days: 1825
-  for: static-pod
+  for: talos
   group-id: 10001
   image: registry.example.net/bao-kms-provider:v1.2.3
   new-cluster: false
@@ -17,3 +17,5 @@ flags:
   user-id: 10001
 inputs:
   - ca
+  - migrate-from
+  - talos-config

@@ -1,4 +1,4 @@
-# Flags that 'bao-kms-provider init' reuses in later runs. The others are in config.yaml.
+# Flags that 'kubectl baokms init' reuses in later runs. The others are in config.yaml.
 name: workload-a
 fingerprint: cfg1.yHwIrx0S9XFM1Wd8NxPPnzOgVwBgTzQ1v0D3nhZhIDg
 flags:
@@ -6,9 +6,9 @@ flags:
   bound-cidrs: []
   cert-common-name: ""
   cert-days: 1825
-  for: talos
+  for: systemd
   group-id: 10001
-  image: registry.example.net/bao-kms-provider:v1.2.3
+  image: ""
   new-cluster: false
   nodes:
     - control-plane
@@ -17,5 +17,3 @@ flags:
   user-id: 10001
 inputs:
   - ca
-  - migrate-from
-  - talos-config

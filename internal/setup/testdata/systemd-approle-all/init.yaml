@@ -1,6 +1,6 @@
-# Flags that 'bao-kms-provider init' reuses in later runs. The others are in config.yaml.
+# Flags that 'kubectl baokms init' reuses in later runs. The others are in config.yaml.
 name: workload-a
-fingerprint: cfg1.yHwIrx0S9XFM1Wd8NxPPnzOgVwBgTzQ1v0D3nhZhIDg
+fingerprint: cfg1.zMpHlC0CCkOLimhlZJ3Aay3jHAS7mwMv4lx7l1RmDBM
 flags:
   backend: openbao
   bound-cidrs: []
@@ -14,6 +14,8 @@ flags:
     - control-plane
   resources:
     - secrets
+    - configmaps
+    - '*.example.net'
   user-id: 10001
 inputs:
   - ca

@@ -2,16 +2,19 @@ package main
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/spf13/cobra"
 
 	"github.com/baokms/baokms/internal/cli"
-	"github.com/baokms/baokms/internal/provider/cli/setup"
+	"github.com/baokms/baokms/internal/provider/cli/output"
+	"github.com/baokms/baokms/internal/provider/config"
+	"github.com/baokms/baokms/internal/setup"
 	"github.com/baokms/baokms/internal/version"
 )
 
-func (a *app) newInitCommand() *cobra.Command {
+func (a *app) initCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "init NAME",
 		Short: "Generate the installation files for a control plane",
@@ -27,11 +30,11 @@ Run init again to add nodes, to renew certificates that are past half of their
 lifetime, or to update the bundles after you edit config.yaml. It reuses the
 identity and the flags of earlier runs.`,
 		Example: `  # Generate the files for three nodes
-  bao-kms-provider init workload-a --address https://openbao.example.net:8200 \
+  bao-kms-manager init workload-a --address https://openbao.example.net:8200 \
     --ca ca.pem --nodes cp-1,cp-2,cp-3
 
   # Add a node
-  bao-kms-provider init workload-a --nodes cp-4`,
+  bao-kms-manager init workload-a --nodes cp-4`,
 		Args: cobra.MaximumNArgs(1),
 	}
 	o := setup.Defaults()
@@ -40,7 +43,7 @@ identity and the flags of earlier runs.`,
 	for _, f := range o.Flags() {
 		addFlag(cmd, f)
 	}
-	output := cli.AddOutputFlag(cmd)
+	format := cli.AddOutputFlag(cmd)
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
 		if len(args) == 0 {
 			return cli.UsageError("a cluster name is required, for example: init workload-a")
@@ -52,12 +55,33 @@ identity and the flags of earlier runs.`,
 			}
 		}
 		r, err := setup.Init(o)
-		if _, ok := errors.AsType[*setup.FlagError](err); ok {
-			return cli.Exit(cli.ExitUsage, err)
+		if err != nil {
+			return initError(err)
 		}
-		return a.handleResult(r, err, *output)
+		if err := a.writeInitReport(r, *format); err != nil {
+			return fmt.Errorf("init finished, but writing its report failed: %w", err)
+		}
+		return nil
 	}
 	return cmd
+}
+
+// initError attaches the exit code to an error from package setup.
+func initError(err error) error {
+	if _, ok := errors.AsType[*setup.FlagError](err); ok {
+		return cli.Exit(cli.ExitUsage, err)
+	}
+	if _, ok := errors.AsType[*config.Error](err); ok {
+		return cli.Exit(cli.ExitConfiguration, err)
+	}
+	return runtimeError(err)
+}
+
+func (a *app) writeInitReport(r *output.Report, format string) error {
+	if format == cli.JSON {
+		return cli.WriteJSON(a.stdout, r)
+	}
+	return output.WriteText(a.stdout, r, cli.TextStyle(a.stdout, a.getenv))
 }
 
 // addFlag registers f on cmd, with shell completion where applicable.

@@ -187,7 +187,7 @@ func TestDistributions(t *testing.T) {
 
 // The files in deploy/ are the output of init for the example options.
 func TestDeployFilesAreUpToDate(t *testing.T) {
-	const deploy = "../../../../deploy"
+	const deploy = "../../deploy"
 	for path, from := range map[string]struct {
 		options Options
 		file    string

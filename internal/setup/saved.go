@@ -37,7 +37,7 @@ func (o *Options) marshalSettings(c *config.Config) ([]byte, error) {
 		}
 	}
 	content, err := marshalYAML(s)
-	return append([]byte("# Flags that 'bao-kms-provider init' reuses in later runs. The others are in config.yaml.\n"), content...), err
+	return append([]byte("# Flags that 'kubectl baokms init' reuses in later runs. The others are in config.yaml.\n"), content...), err
 }
 
 // withSavedOptions returns the options of the previous run, if any, updated with the flags of o.

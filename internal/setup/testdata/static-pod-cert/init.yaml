@@ -1,21 +1,19 @@
-# Flags that 'bao-kms-provider init' reuses in later runs. The others are in config.yaml.
+# Flags that 'kubectl baokms init' reuses in later runs. The others are in config.yaml.
 name: workload-a
-fingerprint: cfg1.zMpHlC0CCkOLimhlZJ3Aay3jHAS7mwMv4lx7l1RmDBM
+fingerprint: cfg1.yHwIrx0S9XFM1Wd8NxPPnzOgVwBgTzQ1v0D3nhZhIDg
 flags:
   backend: openbao
   bound-cidrs: []
   cert-common-name: control-plane-node
   cert-days: 1825
   for: static-pod
-  group-id: 981
+  group-id: 10001
   image: registry.example.net/bao-kms-provider:v1.2.3
   new-cluster: false
   nodes:
     - control-plane
   resources:
     - secrets
-    - configmaps
-    - '*.example.net'
-  user-id: 980
+  user-id: 10001
 inputs:
   - ca
