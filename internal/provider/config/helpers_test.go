@@ -16,7 +16,6 @@ var minimalFields = map[string]string{
 	"server.socketGroup":                "kube-apiserver",
 	"openbao.address":                   "https://bao.example.org:8200",
 	"openbao.caCertFile":                "/etc/openbao-kms/ca.pem",
-	"openbao.tlsServerName":             "bao.example.org",
 	"openbao.instanceId":                "bao-prod-a",
 	"auth.jwt.mountPath":                "auth/jwt",
 	"auth.jwt.role":                     "kms",

@@ -15,7 +15,6 @@ func TestParseAppliesDefaults(t *testing.T) {
 	want.Server.SocketGroup = "kube-apiserver"
 	want.OpenBao.Address = StringList{"https://bao.example.org:8200"}
 	want.OpenBao.CACertFile = "/etc/openbao-kms/ca.pem"
-	want.OpenBao.TLSServerName = "bao.example.org"
 	want.OpenBao.InstanceID = "bao-prod-a"
 	want.Auth.JWT = defaultJWT()
 	want.Auth.JWT.MountPath, want.Auth.JWT.Role, want.Auth.JWT.JWTFile = "auth/jwt", "kms", "/etc/openbao-kms/jwt"

@@ -65,7 +65,7 @@ func (r *report) validate(c *Config, o options) {
 		}
 	}
 	r.validateRequired("openbao.caCertFile", b.CACertFile, filePath)
-	r.validateRequired("openbao.tlsServerName", b.TLSServerName, hostName)
+	r.validateOptional("openbao.tlsServerName", b.TLSServerName, hostName)
 	r.validateRequired("openbao.instanceId", b.InstanceID, identityValue)
 	r.validateOptional("openbao.namespace", b.Namespace, namespacePath)
 	r.validateDuration("openbao.timeout", b.Timeout, minDuration, day)

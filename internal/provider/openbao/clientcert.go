@@ -36,7 +36,7 @@ func (c *Conn) newClientCertTransport(info callInfo, t *target, certificate Clie
 	p := &clientCertTrace{}
 	transport := c.dialer.newTarget(t.host, t.address).transport.(*http.Transport)
 	transport.DisableKeepAlives = true
-	transport.DialTLSContext = p.wrapDial(c.dialer.dialTLS(t.address,
+	transport.DialTLSContext = p.wrapDial(c.dialer.dialTLS(t.host, t.address,
 		func(base *tls.Config) *tls.Config { return p.configureTLS(base, certificate) }))
 	return transport, p, nil
 }

@@ -19,7 +19,8 @@ type Options struct {
 	// CAFile is the absolute path of the PEM bundle of trusted CAs. System roots are not used.
 	// Required for HTTPS.
 	CAFile string
-	// ServerName is the name to verify in the server certificate. Required for HTTPS.
+	// ServerName is the name to verify in the certificate of every server. If it is empty, each
+	// server is verified under the host of its own address.
 	ServerName string
 	// Namespace is the OpenBao namespace for requests. Empty means the root namespace.
 	Namespace string

@@ -25,6 +25,8 @@ type handshakeError struct {
 	err error
 	// reloadErr is set if openbao.caCertFile could not be reloaded and the previous CAs were used.
 	reloadErr error
+	// hasServerName is true if openbao.tlsServerName replaced the server's own name.
+	hasServerName bool
 }
 
 func (e *handshakeError) Error() string { return "TLS handshake: " + e.err.Error() }
@@ -108,8 +110,12 @@ func classifyHandshakeError(h *handshakeError) (cause fault.Cause, detail, nextS
 		return fault.TLSFailed, p.Summary + "; the previously loaded CAs did not sign the server certificate", p.NextStep
 	case errors.As(err, &unknownCA):
 		return fault.TLSFailed, "the server certificate is not signed by a CA in openbao.caCertFile", "add the issuing CA to that file"
+	case errors.As(err, &wrongName) && h.hasServerName:
+		return fault.TLSFailed, "the server certificate is not valid for openbao.tlsServerName",
+			"correct the name or the certificate, or remove the field to verify each server under its host in openbao.address"
 	case errors.As(err, &wrongName):
-		return fault.TLSFailed, "the server certificate is not valid for openbao.tlsServerName", "correct the name or the certificate"
+		return fault.TLSFailed, "the server certificate is not valid for its host in openbao.address",
+			"add the host to the certificate, or set openbao.tlsServerName to a name in the certificate of every server"
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
 		return fault.TLSFailed, "the server certificate has expired or is not valid yet", "renew it, or correct this host's clock"
 	case errors.As(err, &invalid):

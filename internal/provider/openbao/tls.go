@@ -2,6 +2,7 @@ package openbao
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -45,6 +46,8 @@ func portOf(u *url.URL) uint16 {
 type dialer struct {
 	timeout      time.Duration
 	maxIdleConns int
+	// serverName is Options.ServerName.
+	serverName string
 	// trust is nil for plain HTTP.
 	trust *trustStore
 }
@@ -54,12 +57,11 @@ type dialer struct {
 const minDialTimeout = 5 * time.Second
 
 func newDialer(plain bool, o Options) (*dialer, error) {
-	d := &dialer{timeout: max(o.Timeout, minDialTimeout), maxIdleConns: o.MaxConns}
+	d := &dialer{timeout: max(o.Timeout, minDialTimeout), maxIdleConns: o.MaxConns, serverName: o.ServerName}
 	if plain {
 		return d, nil
 	}
 	d.trust = &trustStore{file: o.CAFile, config: &tls.Config{
-		ServerName: o.ServerName,
 		MinVersion: tls.VersionTLS12,
 		NextProtos: []string{"http/1.1"},
 	}}
@@ -87,7 +89,7 @@ func (d *dialer) newTarget(host string, address netip.AddrPort) *target {
 	if d.trust == nil {
 		t.DialContext = d.dialPlain(address)
 	} else {
-		t.DialTLSContext = d.dialTLS(address, nil)
+		t.DialTLSContext = d.dialTLS(host, address, nil)
 	}
 	return &target{host: host, address: address, transport: t}
 }
@@ -97,7 +99,8 @@ type dialFunc = func(context.Context, string, string) (net.Conn, error)
 // dialTLS returns a dial function that performs the TLS handshake itself, so that dial and
 // handshake errors can be distinguished. The optional configure function adjusts the TLS
 // configuration.
-func (d *dialer) dialTLS(address netip.AddrPort, configure func(*tls.Config) *tls.Config) dialFunc {
+func (d *dialer) dialTLS(host string, address netip.AddrPort, configure func(*tls.Config) *tls.Config) dialFunc {
+	serverName := cmp.Or(d.serverName, certificateName(host))
 	return func(ctx context.Context, network, _ string) (net.Conn, error) {
 		ctx, cancel := context.WithTimeout(ctx, d.timeout)
 		defer cancel()
@@ -106,16 +109,24 @@ func (d *dialer) dialTLS(address netip.AddrPort, configure func(*tls.Config) *tl
 			return nil, &dialError{err}
 		}
 		config, reloadErr := d.trust.currentConfig()
+		config.ServerName = serverName
 		if configure != nil {
 			config = configure(config)
 		}
 		conn := tls.Client(raw, config)
 		if err := conn.HandshakeContext(ctx); err != nil {
 			raw.Close()
-			return nil, &handshakeError{err, reloadErr}
+			return nil, &handshakeError{err: err, reloadErr: reloadErr, hasServerName: d.serverName != ""}
 		}
 		return &alertConn{Conn: conn}, nil
 	}
+}
+
+// certificateName returns the name under which a certificate lists the host of a URL: without the
+// port, and without the brackets and zone of an IPv6 address.
+func certificateName(host string) string {
+	name, _, _ := strings.Cut((&url.URL{Host: host}).Hostname(), "%")
+	return name
 }
 
 // alertConn reports the server's TLS alert in place of the write error that follows it. net/http
@@ -167,13 +178,13 @@ type trustStore struct {
 	config  *tls.Config
 }
 
-// currentConfig returns the TLS configuration for a new connection. If the file cannot be loaded,
-// it returns the last valid configuration together with the error.
+// currentConfig returns a copy of the TLS configuration for a new connection. If the file cannot be
+// loaded, it returns the last valid configuration together with the error.
 func (t *trustStore) currentConfig() (config *tls.Config, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	err = t.reloadFile()
-	return t.config, err
+	return t.config.Clone(), err
 }
 
 // reloadFile updates the trusted CAs if the file has changed and is valid.
@@ -191,8 +202,7 @@ func (t *trustStore) reloadFile() error {
 	if err != nil {
 		return err
 	}
-	t.content, t.config = content, t.config.Clone()
-	t.config.RootCAs = roots
+	t.content, t.config.RootCAs = content, roots
 	return nil
 }
 

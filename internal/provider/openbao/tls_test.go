@@ -38,3 +38,14 @@ func TestCAFileIsReloaded(t *testing.T) {
 		t.Errorf("Call failed after the CA file was emptied: %v", err)
 	}
 }
+
+func TestCertificateName(t *testing.T) {
+	for host, want := range map[string]string{
+		"bao.test": "bao.test", "bao.test:8200": "bao.test", "192.0.2.1:8200": "192.0.2.1",
+		"[2001:db8::1]": "2001:db8::1", "[2001:db8::1]:8200": "2001:db8::1", "[fe80::1%eth0]:8200": "fe80::1",
+	} {
+		if got := certificateName(host); got != want {
+			t.Errorf("certificateName(%q) = %q, want %q", host, got, want)
+		}
+	}
+}
