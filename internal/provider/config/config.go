@@ -129,8 +129,17 @@ type Transit struct {
 	KeyIDScope KeyIDScope `json:"keyIdScope"`
 	// Fingerprint, if set, must equal Config.Fingerprint. It detects a changed identity without state.
 	Fingerprint string `json:"fingerprint,omitempty"`
-	// MountAccessor, if set, restricts the provider to servers whose Transit mount has this accessor.
-	MountAccessor string `json:"mountAccessor,omitempty"`
+	// MountAccessor and PinnedVersion are optional and not part of the fingerprint. See Config.Pin.
+	MountAccessor string        `json:"mountAccessor,omitempty"`
+	PinnedVersion PinnedVersion `json:"pinnedVersion,omitzero"`
+}
+
+// PinnedVersion identifies the Transit key by the creation time of one version. Either both fields
+// are set, or neither.
+type PinnedVersion struct {
+	Number int `json:"number"`
+	// CreatedAt is an RFC 3339 time in whole seconds.
+	CreatedAt string `json:"createdAt"`
 }
 
 // KeyIDScope holds the key-related identity fields from which a key_id is derived

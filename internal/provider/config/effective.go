@@ -40,6 +40,13 @@ func (c *Config) Fingerprint() string {
 	return c.Scope().Fingerprint(c.Transit.MountPath, c.Transit.KeyName)
 }
 
+// Pin returns the values that bind the configuration to one Transit key. It is the zero Pin if the
+// file has neither transit.mountAccessor nor transit.pinnedVersion.
+func (c *Config) Pin() identity.Pin {
+	createdAt, _ := time.Parse(time.RFC3339, c.Transit.PinnedVersion.CreatedAt) // empty or validated
+	return identity.Pin{MountAccessor: c.Transit.MountAccessor, Version: c.Transit.PinnedVersion.Number, CreatedAt: createdAt.UTC()}
+}
+
 // Rules returns the settings that govern registry transitions.
 func (c *Config) Rules() registry.Rules {
 	return registry.Rules{

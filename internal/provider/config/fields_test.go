@@ -158,6 +158,11 @@ var fieldCases = []fieldCase{
 	requiredField("transit.mountPath", map[string]string{`transit`: "transit", `team/transit`: "team/transit", `authority`: "authority"},
 		[]string{`""`, `/t`, `t/`, `a//b`, `a/../b`, `..`, `a/+`, `"a*"`, `auth/t`, `sys`, `identity/a`, `cubbyhole`}),
 	{"transit.mountAccessor", "", map[string]string{`""`: "", `transit_1a2b3c4d`: "transit_1a2b3c4d"}, []string{`transit`, `kv_1a2b3c4d`}},
+	requiredField("transit.pinnedVersion.number", map[string]string{`1`: "1", `2147483647`: "2147483647"},
+		[]string{`0`, `-1`, `2147483648`, `"1"`, `v1`, ``}),
+	requiredField("transit.pinnedVersion.createdAt",
+		map[string]string{`"2026-01-02T03:04:05Z"`: "2026-01-02T03:04:05Z", `"2026-01-02T04:04:05+01:00"`: "2026-01-02T04:04:05+01:00"},
+		[]string{`""`, `"2026-01-02"`, `"2026-01-02T3:04:05Z"`, `"2026-01-02T03:04:05.5Z"`, `"2026-13-02T03:04:05Z"`, `1767323045`, ``}),
 	requiredField("transit.keyName",
 		map[string]string{`k`: "k", `_a-b.c_9`: "_a-b.c_9", strings.Repeat("k", 255): strings.Repeat("k", 255)},
 		[]string{`""`, `a/b`, `-a`, `a-`, `.a`, `..`, `"a b"`, `ä`, `"a*"`, strings.Repeat("k", 256), `1`}),
@@ -222,6 +227,8 @@ func editsFor(field string) []string {
 		return certEdits
 	case strings.HasPrefix(field, "auth.approle."):
 		return appRoleEdits
+	case strings.HasPrefix(field, "transit.pinnedVersion."):
+		return []string{"transit.pinnedVersion.number=1", `transit.pinnedVersion.createdAt="2026-01-02T03:04:05Z"`}
 	}
 	if field == "state.retiredBefore" {
 		return []string{"state.mode=memory"}

@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/baokms/baokms/internal/identity"
 )
@@ -35,6 +36,7 @@ var (
 	authMount     = stringFormat{checkAuthMount, "use the mount path of the auth method including the auth/ prefix, for example auth/jwt"}
 	keyName       = stringFormat{checkKeyName, "use only letters, digits, _, - and ., and do not start or end with - or ."}
 	mountAccessor = stringFormat{checkMountAccessor, "use the accessor that bao secrets list shows, for example transit_1a2b3c4d"}
+	creationTime  = stringFormat{checkCreationTime, `use the value that doctor prints, for example "2026-01-02T03:04:05Z"`}
 	incidentName  = stringFormat{checkIncident, "use an incident ID of at most 64 letters, digits and . _ : -"}
 )
 
@@ -118,6 +120,13 @@ func IsMountAccessor(v string) bool { return mountAccessorSyntax.MatchString(v) 
 func checkMountAccessor(v string) string {
 	if !IsMountAccessor(v) {
 		return "is not the accessor of a Transit mount"
+	}
+	return ""
+}
+
+func checkCreationTime(v string) string {
+	if t, err := time.Parse(time.RFC3339, v); err != nil || t.Format(time.RFC3339) != strings.Replace(v, "+00:00", "Z", 1) {
+		return "is not an RFC 3339 time in whole seconds"
 	}
 	return ""
 }

@@ -19,7 +19,7 @@ func TestParseAppliesDefaults(t *testing.T) {
 	want.Auth.JWT = defaultJWT()
 	want.Auth.JWT.MountPath, want.Auth.JWT.Role, want.Auth.JWT.JWTFile = "auth/jwt", "kms", "/etc/openbao-kms/jwt"
 	want.Transit = Transit{"transit/prod", "kms-workload-a",
-		KeyIDScope{"openbao-kms-workload-a", "workload-a", "transit-prod-primary", "01HXEXAMPLEKEYLINEAGEID"}, "", ""}
+		KeyIDScope{"openbao-kms-workload-a", "workload-a", "transit-prod-primary", "01HXEXAMPLEKEYLINEAGEID"}, "", "", PinnedVersion{}}
 	if got := mustParse(t, buildYAML()); !reflect.DeepEqual(got, want) {
 		t.Errorf("got  %+v\nwant %+v", got, want)
 	}

@@ -76,6 +76,9 @@ func (r *report) validate(c *Config, o options) {
 	r.validateRequired("transit.mountPath", t.MountPath, transitMount)
 	r.validateRequired("transit.keyName", t.KeyName, keyName)
 	r.validateOptional("transit.mountAccessor", t.MountAccessor, mountAccessor)
+	if r.hasField("transit.pinnedVersion") {
+		r.validatePinnedVersion(t.PinnedVersion)
+	}
 	r.validateRequired("transit.keyIdScope.providerName", t.KeyIDScope.ProviderName, identityValue)
 	r.validateRequired("transit.keyIdScope.clusterId", t.KeyIDScope.ClusterID, identityValue)
 	r.validateRequired("transit.keyIdScope.transitMountId", t.KeyIDScope.TransitMountID, identityValue)
@@ -128,6 +131,16 @@ func (r *report) validateFingerprint(c *Config) {
 		r.add("transit.fingerprint", "does not match the identity in this file",
 			"restore openbao.instanceId, openbao.namespace and the transit section; with a different identity, existing data cannot be decrypted")
 	}
+}
+
+func (r *report) validatePinnedVersion(v PinnedVersion) {
+	const number = "transit.pinnedVersion.number"
+	if r.hasField(number) {
+		r.validateRange(number, v.Number < 1, v.Number > math.MaxInt32, 1, math.MaxInt32)
+	} else {
+		r.add(number, "is missing", "add it: "+fieldDescription(number))
+	}
+	r.validateRequired("transit.pinnedVersion.createdAt", v.CreatedAt, creationTime)
 }
 
 func (r *report) validateState(c *Config) {

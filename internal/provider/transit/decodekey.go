@@ -18,10 +18,12 @@ var requiredFields = []string{
 	"auto_rotate_period",
 }
 
-// decodeKey decodes and validates a key metadata response. Other key types may have another format:
-// external keys, for example, list references instead of creation times. A failure to decode such a
-// key is therefore fault.KeyUnsupported, not a server fault.
-func decodeKey(response []byte) (Key, error) {
+// DecodeKey decodes and validates the JSON body of a response to GET <mount>/keys/<name>, with the
+// settings in its "data" field. Key.BlockingViolations then tells whether a provider accepts the key.
+//
+// Other key types may have another format: external keys, for example, list references instead of
+// creation times. A failure to decode such a key is therefore fault.KeyUnsupported, not a server fault.
+func DecodeKey(response []byte) (Key, error) {
 	key, err := decodeKeyFields(response)
 	var parsed struct {
 		Data struct {

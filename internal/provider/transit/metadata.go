@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/baokms/baokms/internal/identity"
 	"github.com/baokms/baokms/internal/provider/openbao"
 	"github.com/baokms/baokms/internal/provider/registry"
 )
@@ -49,12 +50,21 @@ func (k Key) Metadata() registry.Metadata {
 	}
 }
 
+// Observed returns the values that an identity.Pin checks. mountAccessor is empty if it is unknown.
+func (k Key) Observed(mountAccessor string) identity.ObservedKey {
+	created := make(map[int]time.Time, len(k.CreatedAtUnix))
+	for version, seconds := range k.CreatedAtUnix {
+		created[version] = time.Unix(seconds, 0).UTC()
+	}
+	return identity.ObservedKey{MountAccessor: mountAccessor, Latest: k.Latest, Created: created}
+}
+
 // ReadKey reads the key's metadata. A missing or inconsistent field returns fault.ResponseInvalid
 // with the field's name.
 func (c *Client) ReadKey(ctx context.Context) (Key, error) { return c.readKey(ctx, nil) }
 
 func (c *Client) readKey(ctx context.Context, guard openbao.Guard) (Key, error) {
-	key, err := callAndDecode(ctx, c, &c.metadata, nil, guard, decodeKey)
+	key, err := callAndDecode(ctx, c, &c.metadata, nil, guard, DecodeKey)
 	if errors.Is(err, openbao.ErrStaleServer) {
 		// The response predates the last login: either the server lags or OpenBao was restored.
 		return c.confirmKey(ctx, guard)
@@ -71,7 +81,7 @@ func (c *Client) confirmKey(ctx context.Context, guard openbao.Guard) (Key, erro
 	if err := c.tokens.Refresh(ctx); err != nil {
 		return Key{}, err
 	}
-	return callAndDecode(ctx, c, &c.metadata, nil, guard, decodeKey)
+	return callAndDecode(ctx, c, &c.metadata, nil, guard, DecodeKey)
 }
 
 // Capabilities returns the shared token's capabilities, such as "read", "update", "deny" or "root".

@@ -150,7 +150,7 @@ func TestDecodeKeyRejectsInvalidMetadata(t *testing.T) {
 		cases[fmt.Sprintf("truncated at %d", n)] = struct{ body, want string }{validKeyJSON[:n], detailInvalidJSON}
 	}
 	for name, c := range cases {
-		got, err := decodeKey([]byte(c.body))
+		got, err := DecodeKey([]byte(c.body))
 		assertFault(t, err, fault.ResponseInvalid, c.want)
 		if strings.HasPrefix(name, "truncated") && !reflect.DeepEqual(got, Key{}) {
 			t.Errorf("%s: got key %+v with an error", name, got)
@@ -237,7 +237,7 @@ func FuzzDecodeKey(f *testing.F) {
 	f.Add([]byte(keyJSON(f, map[string]any{"keys": map[string]any{"3": "2024-05-15T20:00:00.5Z"}})))
 	f.Add([]byte(keyJSON(f, map[string]any{"keys": map[string]any{"3": map[string]any{"creation_time": 1}}})))
 	f.Fuzz(func(t *testing.T, response []byte) {
-		k, err := decodeKey(response)
+		k, err := DecodeKey(response)
 		if err != nil {
 			// The length limits show that the error does not quote the response.
 			maxLength, expected := map[fault.Cause]int{fault.ResponseInvalid: 300, fault.KeyUnsupported: 400}[fault.CauseOf(err)]

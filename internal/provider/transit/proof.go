@@ -138,7 +138,7 @@ func (v *VerifiedClient) checkCreationTime(ctx context.Context, s openbao.Server
 	if err != nil {
 		return err
 	}
-	switch key, err := decodeKey(response); {
+	switch key, err := DecodeKey(response); {
 	case err != nil:
 		return err
 	case key.Latest < c.Version:

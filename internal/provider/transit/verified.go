@@ -168,7 +168,7 @@ func (v *VerifiedClient) readVerified(ctx context.Context, read func(context.Con
 			if response, err = send(); err != nil {
 				return err
 			}
-			if key, err = decodeKey(response); err == nil {
+			if key, err = DecodeKey(response); err == nil {
 				received.Store(&key)
 			}
 			return err
