@@ -17,13 +17,16 @@ import (
 	"github.com/baokms/baokms/test/framework/testenv"
 )
 
-// auditPolicy records the API requests of the node reporters.
+// auditPolicy records the node reporters' attempts to create a report. Without the CRD, every sync
+// makes exactly one.
 const auditPolicy = `apiVersion: audit.k8s.io/v1
 kind: Policy
 omitStages: [RequestReceived]
 rules:
 - level: Metadata
   users: ["system:serviceaccount:` + managerNamespace + `:` + reporterAccount + `"]
+  verbs: [create]
+  resources: [{group: kms.baokms.io}]
 - level: None
 `
 
@@ -41,8 +44,8 @@ func countLines(t *testing.T, file string) int {
 	return strings.Count(kmstest.ReadFile(t, file), "\n")
 }
 
-// reporterActivity returns the reporters' total number of API requests and the number of log lines
-// per node.
+// reporterActivity returns the reporters' total number of audited requests and the number of log
+// lines per node.
 func (f *managerFixture) reporterActivity(audit string) (requests int, logged map[string]int) {
 	f.t.Helper()
 	logged = map[string]int{}
@@ -109,12 +112,13 @@ func TestManagerRemoval(t *testing.T) {
 			t.Errorf("the reporter on %s logged %d lines in %v without CRDs, want at most 2", name, n, elapsed)
 		}
 	}
-	// A reporter polls at most once per second, with two requests for its report.
-	newRequests := requestsNow - requests
-	if limit := 2 * len(f.reporters) * int(elapsed/time.Second+1); newRequests == 0 || newRequests > limit {
-		t.Errorf("the reporters made %d requests in %v, want 1 to %d", newRequests, elapsed, limit)
+	// After its first retry, a reporter waits at least half of its interval between attempts. The
+	// attempts at both ends of the period can be partly outside it.
+	attempts := requestsNow - requests
+	if limit := len(f.reporters) * int(elapsed/(interval/2)+3); attempts == 0 || attempts > limit {
+		t.Errorf("the reporters made %d attempts in %v, want 1 to %d", attempts, elapsed, limit)
 	}
-	t.Logf("reporters without CRDs: %d requests in %v; log line counts went from %v to %v", newRequests,
+	t.Logf("reporters without CRDs: %d attempts in %v; log line counts went from %v to %v", attempts,
 		elapsed.Round(time.Millisecond), logged, loggedNow)
 	f.assertProvidersHealthy()
 
