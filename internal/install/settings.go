@@ -1,6 +1,7 @@
 package install
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"reflect"
@@ -11,6 +12,9 @@ import (
 	utilyaml "k8s.io/apimachinery/pkg/util/yaml"
 	"sigs.k8s.io/yaml"
 )
+
+// markerVolume is the name of the volume whose file only this cluster's bundles contain.
+const markerVolume = "openbao-kms-cluster"
 
 // settings is a change to kube-apiserver's flags and volumes, in the format of kubeadm's apiServer
 // section.
@@ -62,8 +66,19 @@ func editYAML(content []byte, edit func(object) error) ([]byte, error) {
 	return yaml.Marshal(after)
 }
 
-// applyToKubeadmConfig merges the settings into a ClusterConfiguration.
+// applyToKubeadmConfig merges the settings into a ClusterConfiguration. It does not change one that
+// only lacks markerVolume, because some tools that own the configuration cannot express that volume.
 func (s settings) applyToKubeadmConfig(content []byte) ([]byte, error) {
+	required := s
+	required.Volumes = slices.DeleteFunc(slices.Clone(s.Volumes), func(v volume) bool { return v.Name == markerVolume })
+	merged, err := required.mergeIntoKubeadmConfig(content)
+	if err != nil || bytes.Equal(merged, content) && !bytes.Contains(content, []byte(markerVolume)) {
+		return merged, err
+	}
+	return s.mergeIntoKubeadmConfig(content)
+}
+
+func (s settings) mergeIntoKubeadmConfig(content []byte) ([]byte, error) {
 	return editYAML(content, func(config object) error {
 		if config["kind"] != "ClusterConfiguration" {
 			return errors.New("it contains no ClusterConfiguration")

@@ -57,6 +57,26 @@ apiServer:
 	gomega.NewWithT(t).Expect(newTestSpec(t).settings.applyToKubeadmConfig(config)).To(gomega.Equal(config))
 }
 
+func TestSettingsNameTheClusterInKubeadmConfig(t *testing.T) {
+	const (
+		header   = "kind: ClusterConfiguration\n"
+		flag     = header + "apiServer:\n  extraArgs: [{name: config, value: /kms/file}]\n"
+		oldName  = flag + "  extraVolumes: [{name: " + markerVolume + ", hostPath: /old, mountPath: /old, readOnly: true, pathType: File}]"
+		thisName = flag + "  extraVolumes: [{name: " + markerVolume + ", hostPath: /new, mountPath: /new, readOnly: true, pathType: File}]"
+	)
+	s := settings{Args: []argument{{"config", "/kms/file"}}, Volumes: []volume{{markerVolume, "/new", "/new", true, "File"}}}
+	for name, test := range map[string]struct{ before, after string }{
+		"first installation":          {header, thisName},
+		"repeated installation":       {thisName, thisName},
+		"migration to another name":   {oldName, thisName},
+		"settings from another owner": {flag, flag},
+	} {
+		t.Run(name, func(t *testing.T) {
+			gomega.NewWithT(t).Expect(s.applyToKubeadmConfig([]byte(test.before))).To(gomega.MatchYAML(test.after))
+		})
+	}
+}
+
 func TestManifestResolvesHostPaths(t *testing.T) {
 	m, err := parseManifest([]byte(`
 spec:

@@ -38,6 +38,9 @@ func (c *cluster) buildBundle(node string, files map[string][]byte) (*bundle.Bun
 		b.addPlatformFile(rancherScriptFile, "")
 	default:
 		b.addHostFiles()
+		b.addTemplate(markerFile, bundle.File{
+			Name: markerFile + "-" + c.Name, Role: bundle.RoleSystem, Target: encryptionDir + "/" + markerFile + "-" + c.Name, Mode: 0o644,
+		})
 		b.addPlatformFile(bundle.KubeadmFile, "")
 	}
 	return b.Bundle, b.err

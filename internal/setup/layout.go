@@ -73,6 +73,7 @@ const (
 	secretIDFile       = "secret-id"
 	unitFile           = "bao-kms-provider.service"
 	manifestFile       = "bao-kms-provider.yaml"
+	markerFile         = "cluster" // followed by a hyphen and the cluster's name
 	rancherFile        = "rancher-apiserver.yaml"
 	rancherScriptFile  = "install.sh"
 	talosAPIServerFile = "talos-apiserver.yaml"

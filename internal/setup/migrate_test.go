@@ -150,7 +150,7 @@ func exclusiveNames(c *config.Config, files []bundle.File) []string {
 		c.State.Path, c.Auth.JWT.JWTFile, c.Auth.JWT.Role, c.Fingerprint(),
 	}
 	for _, f := range files {
-		if f.Role != bundle.RoleEncryption && f.Role != bundle.RolePlatform {
+		if f.Role != bundle.RoleEncryption && f.Role != bundle.RolePlatform && !strings.HasPrefix(f.Name, markerFile) {
 			names = append(names, f.Target)
 		}
 	}

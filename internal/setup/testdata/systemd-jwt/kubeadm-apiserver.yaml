@@ -11,3 +11,6 @@ apiServer:
   - {name: openbao-kms-config, hostPath: /etc/kubernetes/openbao-kms, mountPath: /etc/kubernetes/openbao-kms, readOnly: true, pathType: Directory}
   # Mount the directory, because the provider re-creates the socket when it restarts.
   - {name: openbao-kms-socket, hostPath: /run/openbao-kms, mountPath: /run/openbao-kms, readOnly: true, pathType: Directory}
+  # Only this cluster's bundles contain this file. On a node that joins with another bundle, the
+  # kubelet does not start the API server, which would write data that the others cannot read.
+  - {name: openbao-kms-cluster, hostPath: /etc/kubernetes/openbao-kms/cluster-workload-a, mountPath: /etc/openbao-kms-cluster/workload-a, readOnly: true, pathType: File}

@@ -5,6 +5,35 @@ import (
 	"testing"
 )
 
+// RunForeignBundle prepares a host with the bundle of another cluster, and gives kubeadm the settings
+// that a join would read from the right one. The API server must not start. The host then recovers
+// as docs/install/kubeadm.md describes.
+func RunForeignBundle(t *testing.T) {
+	RequireRoot(t)
+	c := newCluster(t, 1)
+	h := c.hosts[0]
+	c.run(c.readGuide(quickStart, "extract", "init", "copy-binaries"))
+	c.run(strings.ReplaceAll(c.readGuide(quickStart, "init"), "workload-a", "workload-b"))
+	h.writeKubeadmConfig(t, c.workstation.Run(t, "tar -xOf ~/work/workload-a/cp-1.tar kubeadm-apiserver.yaml"))
+	const kubeadmInit = "kubeadm init --config /home/admin/kubeadm.yaml" + ignoreHostChecks
+
+	c.run("ssh cp-1 sudo kubectl baokms install - < workload-b/cp-1.tar")
+	h.Run(t, kubeadmInit+` &
+		until { journalctl -u kubelet || true; } | grep 'hostPath type check failed.*cluster-workload-a'; do
+			if pidof kube-apiserver; then exit 1; fi
+			sleep 0.5
+		done
+		kill $!`)
+
+	h.Run(t, `kubeadm reset --force
+		kubectl baokms install --rollback --yes
+		mv /var/lib/openbao-kms /var/lib/openbao-kms.old`)
+	c.run("ssh cp-1 sudo kubectl baokms install - < workload-a/cp-1.tar")
+	h.Run(t, kubeadmInit)
+	h.createSecret(t, h.name)
+	AssertEncryptedAndReadable(t, h.Node, h.name)
+}
+
 // RunFirstBoot prepares each host before `kubeadm init` or `kubeadm join`, and searches all
 // of etcd's files for plaintext. The bootstrap token is the first Secret that a cluster stores.
 func RunFirstBoot(t *testing.T, hosts int) {
