@@ -145,6 +145,7 @@ nav:
           - SnapshotStale: runbooks/OpenBaoSnapshotStale.md
   - Reference:
       - Provider configuration: configuration.md
+      - reference/init.md
       - reference/provider.md
       - reference/manager.md
       - Custom resources: reference/api.md

@@ -28,7 +28,10 @@ change. Each cluster that uses the same OpenBao needs its own name.
 
 Run init again to add nodes, to renew certificates that are past half of their
 lifetime, or to update the bundles after you edit config.yaml. It reuses the
-identity and the flags of earlier runs.`,
+identity and the flags of earlier runs.
+
+Less common settings have no flag. Write them to init.yaml in the directory
+before the first run, as described in docs/reference/init.md.`,
 		Example: `  # Generate the files for three nodes
   bao-kms-manager init workload-a --address https://openbao.example.net:8200 \
     --ca ca.pem --nodes cp-1,cp-2,cp-3
@@ -85,15 +88,13 @@ func (a *app) writeInitReport(r *output.Report, format string) error {
 }
 
 // addFlag registers f on cmd, with shell completion where applicable.
-func addFlag(cmd *cobra.Command, f setup.Flag) {
+func addFlag(cmd *cobra.Command, f setup.Option) {
 	flags := cmd.Flags()
 	switch v := f.Value.(type) {
 	case *string:
 		flags.StringVar(v, f.Name, *v, f.Help)
 	case *bool:
 		flags.BoolVar(v, f.Name, *v, f.Help)
-	case *int:
-		flags.IntVar(v, f.Name, *v, f.Help)
 	case *[]string:
 		flags.StringSliceVar(v, f.Name, slices.Clone(*v), f.Help)
 	}

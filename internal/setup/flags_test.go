@@ -14,28 +14,26 @@ import (
 	"github.com/baokms/baokms/internal/testutil/goldentest"
 )
 
-// Each flag is documented and bound to a distinct field, and every option has a flag.
-func TestFlagDefinitions(t *testing.T) {
+// Each option is bound to a distinct field, and each flag has a help text.
+func TestOptionDefinitions(t *testing.T) {
 	o := Defaults()
 	names, values := map[string]bool{}, map[any]bool{}
-	for _, f := range o.Flags() {
+	for _, f := range o.options() {
 		if names[f.Name] || values[f.Value] {
-			t.Errorf("--%s duplicates the name or field of another flag", f.Name)
+			t.Errorf("%s duplicates the name or field of another option", f.Name)
 		}
 		names[f.Name], values[f.Value] = true, true
-		if f.Help == "" || f.Example == "" || strings.HasSuffix(f.Help, ".") {
-			t.Errorf("--%s: help %q, example %q", f.Name, f.Help, f.Example)
+		if f.requiredIf != optional && (f.Help == "" || f.Example == "") {
+			t.Errorf("%s is required, but has the help %q and the example %q", f.Name, f.Help, f.Example)
 		}
-		if n := len("  --" + f.Name + " string   " + f.Help); n > 132 {
-			t.Errorf("--%s: help is %d columns wide, want at most 132", f.Name, n)
-		}
-		if f.Choices != nil && !slices.Contains(f.Choices, *f.Value.(*string)) {
-			t.Errorf("--%s: the default is not one of %v", f.Name, f.Choices)
+		if f.Choices != nil && !slices.Contains(f.Choices, f.text()) {
+			t.Errorf("%s: the default is not one of %v", f.Name, f.Choices)
 		}
 	}
-	const fieldsWithoutFlag = 7 // Name, ExplicitFlags, Build and the unexported fields
-	if got, want := len(names), reflect.TypeFor[Options]().NumField()-fieldsWithoutFlag; got != want {
-		t.Errorf("%d flags for %d fields", got, want)
+	for _, f := range o.Flags() {
+		if f.Help == "" || strings.HasSuffix(f.Help, ".") || len("  --"+f.Name+" string   "+f.Help) > 132 {
+			t.Errorf("--%s: help %q, want a phrase that fits in 132 columns", f.Name, f.Help)
+		}
 	}
 }
 
@@ -67,7 +65,7 @@ func requireFlagProblems(t *testing.T, o Options) map[string]config.Problem {
 	}
 	byFlag := map[string]config.Problem{}
 	for _, p := range e.Problems {
-		flag := strings.TrimPrefix(p.Field, "--")
+		flag := strings.TrimSuffix(strings.TrimPrefix(p.Field, "--"), " in "+settingsFile)
 		if _, duplicate := byFlag[flag]; duplicate {
 			t.Errorf("%s has two problems", p.Field)
 		}
@@ -96,7 +94,7 @@ func TestAllMissingFlagsAreReported(t *testing.T) {
 			var got []string
 			for flag, p := range byFlag {
 				got = append(got, flag)
-				if !strings.Contains(p.Fix, "--"+flag+" ") {
+				if !strings.Contains(p.Fix, "--"+flag+" ") && !strings.Contains(p.Fix, flag+": ") {
 					t.Errorf("problem has no example for the missing flag: %s", p)
 				}
 			}
@@ -213,9 +211,9 @@ func TestInvalidFlags(t *testing.T) {
 	for _, c := range cases {
 		o := c.base
 		c.change(&o)
-		flags := o.Flags()
-		flag := flags[slices.IndexFunc(flags, func(f Flag) bool { return f.Name == c.flag })]
-		name := fmt.Sprintf("--%s=%#v (%s, %s)", c.flag, reflect.ValueOf(flag.Value).Elem(), o.For, o.AuthMethod)
+		flags := o.options()
+		flag := flags[slices.IndexFunc(flags, func(f Option) bool { return f.Name == c.flag })]
+		name := fmt.Sprintf("%s=%#v (%s, %s)", c.flag, reflect.ValueOf(flag.Value).Elem(), o.For, o.AuthMethod)
 		byFlag := requireFlagProblems(t, o)
 		p, ok := byFlag[c.flag]
 		if !ok || len(byFlag) != 1 {
@@ -253,8 +251,8 @@ func TestErrorsDoNotLeakValues(t *testing.T) {
 }
 
 // stringFlags returns all string flags except --dir.
-func stringFlags(o *Options) []Flag {
-	return slices.DeleteFunc(o.Flags(), func(f Flag) bool {
+func stringFlags(o *Options) []Option {
+	return slices.DeleteFunc(o.options(), func(f Option) bool {
 		_, isString := f.Value.(*string)
 		return !isString || f.Name == "dir"
 	})

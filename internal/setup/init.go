@@ -80,7 +80,7 @@ func newCluster(o Options) (*cluster, error) {
 
 // renderConfig sets configText. An existing configuration is used as it is.
 func (c *cluster) renderConfig(fingerprint string) (err error) {
-	if c.configText = c.savedConfig; c.configText == nil {
+	if c.configText = c.saved.config; c.configText == nil {
 		data := c.newTemplateData()
 		data.Fingerprint = fingerprint
 		c.configText, err = renderTemplate(configFile, data)
@@ -122,11 +122,10 @@ func (c *cluster) generateFiles(dir *directory, now time.Time) (files []file, bu
 
 // generateSharedFiles returns the files that do not depend on a node.
 func (c *cluster) generateSharedFiles(dir *directory) ([]file, error) {
-	savedFlags, settingsErr := c.marshalSettings(c.config)
+	settings, settingsErr := marshalSettings(c.saved.settings.text, c.savedSettings(c.config))
 	script, scriptErr := RenderOpenBaoScript(c.config, c.scriptOptions())
 	plan, planErr := c.renderPlan()
 	files := []file{
-		{settingsFile, 0o644, "flags for later runs", savedFlags},
 		{configFile, 0o640, "provider configuration and permanent identity", c.configText},
 		{gitignoreFile, 0o644, "", dir.keepExisting(gitignoreFile, []byte(gitignore))},
 		{caFile, 0o644, "", c.serverCA},
@@ -143,6 +142,8 @@ func (c *cluster) generateSharedFiles(dir *directory) ([]file, error) {
 	if c.For == Talos {
 		files = append(files, file{talosConfigFile, 0o600, "", c.talos.excerpt})
 	}
+	// The settings come last, because they refer to the copies and omit what moved to the configuration.
+	files = append(files, file{settingsFile, 0o644, "settings for later runs", settings})
 	return files, cmp.Or(settingsErr, scriptErr, planErr)
 }
 
@@ -159,7 +160,7 @@ func (c *cluster) renderPlan() ([]byte, error) {
 // output directory must also be printable, because it appears in suggested commands.
 func (o *Options) validateEncoding() error {
 	p := flagProblems{}
-	flags := o.Flags()
+	flags := o.options()
 	if dir, err := filepath.Abs(o.Dir); err != nil || !utf8.ValidString(dir) || strings.ContainsFunc(dir, isUnprintable) {
 		p.add("dir", "resolves to a path with non-printable characters", "use a directory whose absolute path is printable")
 	}

@@ -2,8 +2,9 @@ package setup
 
 import (
 	"cmp"
-	"net/url"
+	"fmt"
 	"reflect"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -22,8 +23,9 @@ const (
 	Talos     = bundle.Talos
 )
 
-// Options holds the values of the init flags, which Flags describes. Start from Defaults. Fields
-// are used verbatim, and an empty field is treated as unset.
+// Options holds the flags and settings of init (docs/reference/init.md). Start from Defaults. A field
+// that differs from its default takes precedence over init.yaml, as a flag does. Fields are used
+// verbatim, and an empty field is treated as unset.
 type Options struct {
 	// Name is the cluster name, from which the identity is derived.
 	Name string
@@ -56,8 +58,8 @@ type Options struct {
 	TalosConfig string
 	NewCluster  bool
 
-	// ExplicitFlags lists the flags on the command line. Other flags that have their default value
-	// take the value of the previous run.
+	// ExplicitFlags lists the flags on the command line. Other options that have their default value
+	// take the value in the output directory.
 	ExplicitFlags []string
 	// Build is the build information for the report. It has no flag.
 	Build version.Info
@@ -66,9 +68,8 @@ type Options struct {
 	// withMigrationSource sets both.
 	source   migrationSource
 	instance config.Instance
-	// savedConfig and savedFingerprint are from the previous run. withSavedOptions sets both.
-	savedConfig      []byte
-	savedFingerprint string
+	// saved holds the files that the output directory contributed. withSavedOptions sets it.
+	saved savedFiles
 }
 
 // Defaults returns the options of a command line without flags.
@@ -95,35 +96,51 @@ func Defaults() Options {
 	}
 }
 
-// Flag describes one flag of init.
-type Flag struct {
-	// Name is the flag name without leading dashes.
+// Option describes a flag of init, a key of init.yaml, or both.
+type Option struct {
+	// Name is the key, and the flag without its leading dashes.
 	Name string
 	// Value points to the Options field, which holds the default. It is a *string, *bool, *int or
 	// *[]string.
 	Value any
-	// Help is a one-line description that includes whether the flag is required.
+	// Help is a one-line description of a flag or a required setting.
 	Help string
-	// Example is a sample value.
+	// Example is a sample value of a required option.
 	Example string
-	// Choices lists the allowed values, or is nil if the flag is not an enum.
+	// Choices lists the allowed values, or is nil if the option is not an enum.
 	Choices []string
 
 	requiredIf flagCondition
-	// onlyIf restricts the flag to an auth method or deployment type. It defaults to requiredIf for
-	// conditionally required flags. The zero value means no restriction.
+	// onlyIf restricts the option to an auth method or deployment type. It defaults to requiredIf for
+	// conditionally required options. The zero value means no restriction.
 	onlyIf flagCondition
-	field  string // path of the corresponding configuration field
-	// savedAs is the name under which init keeps a copy of the file that the flag refers to.
+	// field is the path of the configuration field that holds the value after the first run. Other
+	// values stay in settingsFile.
+	field string
+	// savedAs is the name under which init keeps a copy of the file that the option refers to.
 	savedAs string
 	// immutable is true if a later run must not change the value.
 	immutable bool
+	// commaSeparated is true for a string that settingsFile may give as a list.
+	commaSeparated bool
+	// perRun is true for a flag that is never saved.
+	perRun bool
+	// label names the option in errors, in the place where the user can change it.
+	label string
 }
 
-func (f Flag) value() reflect.Value { return reflect.ValueOf(f.Value).Elem() }
+func (f Option) value() reflect.Value { return reflect.ValueOf(f.Value).Elem() }
 
-// isSetting reports whether the value is saved in settingsFile.
-func (f Flag) isSetting() bool { return f.field == "" && f.savedAs == "" && f.Name != "dir" }
+// appliesTo reports whether the option has an effect with the auth method and deployment type of o.
+func (f Option) appliesTo(o *Options) bool { return f.onlyIf == optional || f.onlyIf.isMet(o) }
+
+// text returns the value in the syntax of a flag.
+func (f Option) text() string {
+	if list, ok := f.Value.(*[]string); ok {
+		return strings.Join(*list, ",")
+	}
+	return fmt.Sprint(f.value())
+}
 
 // flagCondition specifies when a flag is required or applicable.
 type flagCondition int
@@ -193,103 +210,95 @@ func (n flagCondition) isMet(o *Options) bool {
 }
 
 // Flags returns the init flags, bound to o, in help order.
-func (o *Options) Flags() []Flag {
-	flags := []Flag{
-		{Name: "address", Value: &o.Address, requiredIf: always, field: "openbao.address", Example: "https://openbao.example.net:8200",
-			Help: "OpenBao address as https://host:port, or a comma-separated list"},
+func (o *Options) Flags() []Option {
+	flags := []Option{
+		{Name: "address", Value: &o.Address, requiredIf: always, field: "openbao.address", commaSeparated: true,
+			Example: "https://openbao.example.net:8200",
+			Help:    "OpenBao address as https://host:port, or a comma-separated list"},
 		{Name: "ca", Value: &o.CA, requiredIf: always, savedAs: caFile, Example: "ca.pem",
 			Help: "PEM file of the CA that verifies OpenBao's certificate"},
-		{Name: "nodes", Value: &o.Nodes, Example: "cp-1,cp-2,cp-3",
+		{Name: "nodes", Value: &o.Nodes,
 			Help: "Names of the control-plane nodes to add; by default, all nodes share one bundle"},
-		{Name: "dir", Value: &o.Dir, Example: "clusters/workload-a",
+		{Name: "dir", Value: &o.Dir, perRun: true,
 			Help: "Output directory; defaults to NAME"},
-		{Name: "for", Value: &o.For, immutable: true, Example: StaticPod, Choices: []string{Systemd, StaticPod, K3s, RKE2, Talos},
+		{Name: "for", Value: &o.For, immutable: true, Choices: []string{Systemd, StaticPod, K3s, RKE2, Talos},
 			Help: "Deployment type: systemd or static-pod (both for kubeadm), k3s, rke2 or talos"},
-
-		{Name: "backend", Value: &o.Backend, Example: Vault, Choices: []string{OpenBao, Vault},
-			Help: "Server that the setup script configures: openbao or vault"},
-		{Name: "tls-server-name", Value: &o.TLSServerName, field: "openbao.tlsServerName", Example: "openbao.example.net",
-			Help: "Server name in OpenBao's certificate; defaults to the host of --address"},
-		{Name: "ca-cert-file", Value: &o.CACertFile, field: "openbao.caCertFile", Example: caPath,
-			Help: "Path on the node at which the --ca file is installed"},
-
-		{Name: "namespace", Value: &o.Namespace, immutable: true, field: "openbao.namespace", Example: "team/project",
-			Help: "Identity: OpenBao namespace, if any"},
-		{Name: "transit-mount", Value: &o.TransitMount, immutable: true, field: "transit.mountPath", Example: "transit-kms",
-			Help: "Identity: mount path of the Transit engine"},
-		{Name: "transit-key", Value: &o.TransitKey, immutable: true, field: "transit.keyName", Example: "workload-a",
-			Help: "Identity: name of the cluster's dedicated Transit key; defaults to NAME"},
-		{Name: "provider-name", Value: &o.ProviderName, immutable: true, field: "transit.keyIdScope.providerName", Example: "workload-a",
-			Help: "Identity: provider name in the EncryptionConfiguration; defaults to NAME"},
-		{Name: "cluster-id", Value: &o.ClusterID, immutable: true, field: "transit.keyIdScope.clusterId", Example: "workload-a",
-			Help: "Identity: name of the Kubernetes cluster; defaults to NAME"},
-		{Name: "instance-id", Value: &o.InstanceID, immutable: true, field: "openbao.instanceId", Example: "bao-prod-a",
-			Help: "Identity: name of the OpenBao cluster"},
-		{Name: "transit-mount-id", Value: &o.TransitMountID, immutable: true, field: "transit.keyIdScope.transitMountId", Example: "prod",
-			Help: "Identity: name of the Transit mount; defaults to --transit-mount"},
-		{Name: "key-lineage-id", Value: &o.KeyLineage, immutable: true, field: "transit.keyIdScope.keyLineageId", Example: "2026",
-			Help: "Identity: ID of the key, which must be new for a re-created key; defaults to --transit-key"},
-
-		{Name: "auth-method", Value: &o.AuthMethod, field: "auth.method", Example: config.MethodCert,
-			Choices: []string{config.MethodJWT, config.MethodCert, config.MethodAppRole},
-			Help:    "OpenBao auth method: jwt, cert or approle"},
-		{Name: "auth-mount", Value: &o.AuthMount, field: o.authField("mountPath"), Example: "auth/jwt-kms",
-			Help: "Mount path of the auth method, including auth/; defaults to auth/METHOD-kms, numbered in a key migration"},
-		{Name: "auth-role", Value: &o.AuthRole, field: o.roleField(), Example: "openbao-kms-workload-a",
-			Help: "Role to log in with, also used as the AppRole RoleID; defaults to --provider-name"},
-		{Name: "bound-cidrs", Value: &o.BoundCIDRs, Example: "192.0.2.10,192.0.2.16/28",
-			Help: "Source addresses or CIDR blocks of the nodes; OpenBao rejects the credential from all others"},
-		{Name: "jwt-file", Value: &o.JWTFile, onlyIf: withJWT, field: "auth.jwt.jwtFile", Example: jwtPath,
-			Help: "Path of the JWT on the node"},
-		{Name: "jwt-issuer", Value: &o.JWTIssuer, requiredIf: withJWT, field: "auth.jwt.expectedIssuer",
-			Example: "https://issuer.example.net",
-			Help:    "Expected iss claim of the JWT"},
-		{Name: "jwt-audience", Value: &o.JWTAudience, requiredIf: withJWT, field: "auth.jwt.expectedAudience", Example: "openbao",
-			Help: "Expected aud claim of the JWT"},
-		{Name: "jwt-subject", Value: &o.JWTSubject, requiredIf: withJWT, field: "auth.jwt.expectedSubject", Example: "control-plane-node",
-			Help: "Expected sub claim of the JWT"},
-		{Name: "cert-file", Value: &o.CertFile, onlyIf: withCert, field: "auth.cert.certificateFile", Example: certPath,
-			Help: "Path of the client certificate chain on the node"},
-		{Name: "cert-key-file", Value: &o.CertKeyFile, onlyIf: withCert, field: "auth.cert.keyFile", Example: keyPath,
-			Help: "Path of the private key on the node; empty if --cert-file includes the key"},
-		{Name: "cert-common-name", Value: &o.CertCommonName, onlyIf: withCert, Example: "control-plane-node",
-			Help: "Comma-separated common names of certificates from your own CA; init then issues none"},
-		{Name: "cert-days", Value: &o.CertDays, onlyIf: withCert, Example: "365",
-			Help: "Lifetime in days of the client certificates that init issues"},
-		{Name: "secret-id-file", Value: &o.SecretIDFile, onlyIf: withAppRole, field: "auth.approle.secretIdFile", Example: secretPath,
-			Help: "Path of the AppRole SecretID on the node"},
-
-		{Name: "socket-group", Value: &o.SocketGroup, field: "server.socketGroup", Example: "kube-apiserver",
-			Help: "Group of a non-root API server; defaults to the provider's group"},
-		{Name: "resources", Value: &o.Resources, immutable: true, Example: "secrets,configmaps",
-			Help: "Resources that the API server encrypts"},
-		{Name: "migrate-from", Value: &o.MigrateFrom, savedAs: migrateFromFile, Example: "/etc/kubernetes/enc/enc.yaml",
-			Help: "Path of the existing EncryptionConfiguration, whose providers (including this one) are kept for decryption"},
-		{Name: "serve-report", Value: &o.ReportSocket, field: "server.reportSocketPath", Example: "true",
-			Help: "Serve the node report for the manager, on a socket in " + reportDir},
-		{Name: "metrics-address", Value: &o.MetricsAddress, field: "server.metricsAddress", Example: "127.0.0.1:9081",
-			Help: "host:port of /metrics; empty disables it"},
-		{Name: "health-address", Value: &o.HealthAddress, field: "server.healthAddress", Example: "127.0.0.1:9082",
-			Help: "host:port of /live and /ready; empty disables it"},
-
 		{Name: "image", Value: &o.Image, requiredIf: withPod, Example: "registry.example.net/bao-kms-provider:v1.0.0",
 			Help: "Image whose entry point is bao-kms-provider, with a tag or digest"},
-		{Name: "user-id", Value: &o.UserID, immutable: true, onlyIf: withStaticPod, Example: "10001",
-			Help: "User ID of the static pod, which owns the state directory"},
-		{Name: "group-id", Value: &o.GroupID, immutable: true, onlyIf: withStaticPod, Example: "10001",
-			Help: "Group ID of the static pod"},
+		{Name: "resources", Value: &o.Resources, immutable: true,
+			Help: "Resources that the API server encrypts"},
+		{Name: "migrate-from", Value: &o.MigrateFrom, savedAs: migrateFromFile,
+			Help: "Path of the existing EncryptionConfiguration, whose providers (including this one) are kept for decryption"},
+		{Name: "auth-method", Value: &o.AuthMethod, field: "auth.method",
+			Choices: []string{config.MethodJWT, config.MethodCert, config.MethodAppRole},
+			Help:    "OpenBao auth method: jwt, cert or approle"},
+		{Name: "bound-cidrs", Value: &o.BoundCIDRs,
+			Help: "Source addresses or CIDR blocks of the nodes to add; OpenBao rejects the credential from all others"},
+		{Name: "transit-mount", Value: &o.TransitMount, immutable: true, field: "transit.mountPath",
+			Help: "Mount path of the Transit engine"},
+		{Name: "transit-key", Value: &o.TransitKey, immutable: true, field: "transit.keyName",
+			Help: "Name of the cluster's dedicated Transit key; defaults to NAME"},
 		{Name: "talos-config", Value: &o.TalosConfig, requiredIf: withTalos, savedAs: talosConfigFile, Example: "controlplane.yaml",
 			Help: "Machine configuration whose API server settings the patches preserve"},
-		{Name: "new-cluster", Value: &o.NewCluster, onlyIf: withTalos, Example: "true",
+		{Name: "new-cluster", Value: &o.NewCluster, onlyIf: withTalos,
 			Help: "Confirm that the Talos cluster has no data yet, so that its own encryption key can be removed"},
 	}
 	for i := range flags {
-		if flags[i].onlyIf == optional && flags[i].requiredIf != always {
-			flags[i].onlyIf = flags[i].requiredIf
-		}
+		flags[i].label = "--" + flags[i].Name
 		flags[i].Help += flags[i].requiredIf.helpSuffix()
 	}
 	return flags
+}
+
+// settings returns the options that have no flag, bound to o.
+func (o *Options) settings() []Option {
+	return []Option{
+		{Name: "backend", Value: &o.Backend, Choices: []string{OpenBao, Vault}},
+		{Name: "tls-server-name", Value: &o.TLSServerName, field: "openbao.tlsServerName"},
+		{Name: "ca-cert-file", Value: &o.CACertFile, field: "openbao.caCertFile"},
+
+		{Name: "namespace", Value: &o.Namespace, immutable: true, field: "openbao.namespace"},
+		{Name: "provider-name", Value: &o.ProviderName, immutable: true, field: "transit.keyIdScope.providerName"},
+		{Name: "cluster-id", Value: &o.ClusterID, immutable: true, field: "transit.keyIdScope.clusterId"},
+		{Name: "instance-id", Value: &o.InstanceID, immutable: true, field: "openbao.instanceId"},
+		{Name: "transit-mount-id", Value: &o.TransitMountID, immutable: true, field: "transit.keyIdScope.transitMountId"},
+		{Name: "key-lineage-id", Value: &o.KeyLineage, immutable: true, field: "transit.keyIdScope.keyLineageId"},
+
+		{Name: "auth-mount", Value: &o.AuthMount, field: o.authField("mountPath")},
+		{Name: "auth-role", Value: &o.AuthRole, field: o.roleField()},
+		{Name: "jwt-file", Value: &o.JWTFile, onlyIf: withJWT, field: "auth.jwt.jwtFile"},
+		{Name: "jwt-issuer", Value: &o.JWTIssuer, requiredIf: withJWT, field: "auth.jwt.expectedIssuer",
+			Example: "https://issuer.example.net", Help: "Expected iss claim of the JWT"},
+		{Name: "jwt-audience", Value: &o.JWTAudience, requiredIf: withJWT, field: "auth.jwt.expectedAudience",
+			Example: "openbao", Help: "Expected aud claim of the JWT"},
+		{Name: "jwt-subject", Value: &o.JWTSubject, requiredIf: withJWT, field: "auth.jwt.expectedSubject",
+			Example: "control-plane-node", Help: "Expected sub claim of the JWT"},
+		{Name: "cert-file", Value: &o.CertFile, onlyIf: withCert, field: "auth.cert.certificateFile"},
+		{Name: "cert-key-file", Value: &o.CertKeyFile, onlyIf: withCert, field: "auth.cert.keyFile"},
+		{Name: "cert-common-name", Value: &o.CertCommonName, onlyIf: withCert, commaSeparated: true},
+		{Name: "cert-days", Value: &o.CertDays, onlyIf: withCert},
+		{Name: "secret-id-file", Value: &o.SecretIDFile, onlyIf: withAppRole, field: "auth.approle.secretIdFile"},
+
+		{Name: "socket-group", Value: &o.SocketGroup, field: "server.socketGroup"},
+		{Name: "serve-report", Value: &o.ReportSocket, field: "server.reportSocketPath"},
+		{Name: "metrics-address", Value: &o.MetricsAddress, field: "server.metricsAddress"},
+		{Name: "health-address", Value: &o.HealthAddress, field: "server.healthAddress"},
+		{Name: "user-id", Value: &o.UserID, immutable: true, onlyIf: withStaticPod},
+		{Name: "group-id", Value: &o.GroupID, immutable: true, onlyIf: withStaticPod},
+	}
+}
+
+// options returns the flags and the settings, bound to o.
+func (o *Options) options() []Option {
+	options := slices.Concat(o.Flags(), o.settings())
+	for i := range options {
+		f := &options[i]
+		if f.onlyIf == optional && f.requiredIf != always {
+			f.onlyIf = f.requiredIf
+		}
+		f.label = cmp.Or(o.saved.labels[f.Name], f.label, settingLabel(f.Name))
+	}
+	return options
 }
 
 // authField returns the path of a field in the section of the selected auth method.
@@ -317,7 +326,6 @@ func (o Options) withDerivedDefaults() Options {
 	if len(o.Nodes) == 0 {
 		o.Nodes = []string{anyNode}
 	}
-	o.TLSServerName = cmp.Or(o.TLSServerName, parseHost(o.addresses()[0]))
 	// A JWT mount holds the issuer's keys, which a key migration may have to replace.
 	o.AuthMount = cmp.Or(o.AuthMount, "auth/"+o.AuthMethod+"-kms"+o.instance.Suffix())
 	o.AuthRole = cmp.Or(o.AuthRole, o.ProviderName)
@@ -357,15 +365,6 @@ func (o *Options) instanceName() string {
 // issuesCertificates reports whether init acts as the nodes' CA.
 func (o *Options) issuesCertificates() bool {
 	return o.AuthMethod == config.MethodCert && o.CertCommonName == ""
-}
-
-// parseHost returns the host of a URL, or "" if it has none. Package config reports invalid URLs.
-func parseHost(address string) string {
-	u, err := url.Parse(address)
-	if err != nil {
-		return ""
-	}
-	return u.Hostname()
 }
 
 // isStaticPod reports whether the provider runs as a static pod.

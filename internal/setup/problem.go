@@ -7,10 +7,11 @@ import (
 	"github.com/baokms/baokms/internal/provider/config"
 )
 
-// FlagError is a usage error that lists all invalid flags in the order of Options.Flags. No files
-// have been written when it is returned.
+// FlagError is a usage error that lists all invalid flags and settings. No files have been written
+// when it is returned.
 type FlagError struct {
-	// Problems have NAME or a flag with its dashes as their Field. They never contain flag values.
+	// Problems name the place to change in their Field: NAME, a flag with its dashes, "KEY in
+	// init.yaml" or "FIELD in config.yaml". They never contain the rejected value.
 	Problems []config.Problem
 }
 
@@ -20,7 +21,7 @@ func (e *FlagError) Error() string {
 		return e.Problems[0].String()
 	}
 	var b strings.Builder
-	fmt.Fprintf(&b, "the flags have %d problems:", len(e.Problems))
+	fmt.Fprintf(&b, "the flags and settings have %d problems:", len(e.Problems))
 	for _, p := range e.Problems {
 		b.WriteString("\n  " + p.String())
 	}
@@ -45,14 +46,15 @@ func (p flagProblems) add(flag, text, fix string) {
 	}
 }
 
-// err returns the problems as a *FlagError in flag order, or nil if there are none.
-func (p flagProblems) err(flags []Flag) error {
+// err returns the problems as a *FlagError in the order of options, or nil if there are none.
+func (p flagProblems) err(options []Option) error {
 	if len(p) == 0 {
 		return nil
 	}
 	var e FlagError
-	for _, f := range flags {
+	for _, f := range options {
 		if entry, invalid := p[f.Name]; invalid {
+			entry.Field = f.label
 			e.Problems = append(e.Problems, entry)
 		}
 	}

@@ -1,57 +1,33 @@
 package setup
 
 import (
-	"errors"
 	"fmt"
 	"reflect"
 	"slices"
 
-	"go.yaml.in/yaml/v3"
-
 	"github.com/baokms/baokms/internal/provider/config"
 )
 
-// settings is the content of settingsFile.
-type settings struct {
-	Name string `yaml:"name"`
-	// Fingerprint detects a config.yaml that was replaced or regenerated with another identity.
-	Fingerprint string               `yaml:"fingerprint"`
-	Flags       map[string]yaml.Node `yaml:"flags"`
-	// Inputs lists the flags whose files were copied to the output directory.
-	Inputs []string `yaml:"inputs"`
+// savedFiles is the output directory's part of the options.
+type savedFiles struct {
+	settings settingsDocument
+	// config is the content of configFile, or nil before the first run.
+	config []byte
+	// labels holds the Option.label of each option whose value came from one of the files.
+	labels map[string]string
 }
 
-// marshalSettings returns the content of settingsFile.
-func (o *Options) marshalSettings(c *config.Config) ([]byte, error) {
-	s := settings{Name: o.Name, Fingerprint: c.Fingerprint(), Flags: map[string]yaml.Node{}}
-	for _, f := range o.Flags() {
-		if f.isSetting() {
-			var value yaml.Node
-			if err := value.Encode(f.Value); err != nil {
-				return nil, err
-			}
-			s.Flags[f.Name] = value
-		}
-		if f.savedAs != "" && !f.value().IsZero() {
-			s.Inputs = append(s.Inputs, f.Name)
-		}
-	}
-	content, err := marshalYAML(s)
-	return append([]byte("# Flags that 'kubectl baokms init' reuses in later runs. The others are in config.yaml.\n"), content...), err
-}
-
-// withSavedOptions returns the options of the previous run, if any, updated with the flags of o.
+// withSavedOptions returns the options in the output directory, if any, updated with those of o.
 func (o Options) withSavedOptions(dir *directory) (Options, error) {
 	saved := Defaults()
-	hasSettings, hasConfig := dir.has(settingsFile), dir.has(configFile)
-	if hasSettings {
-		if err := saved.loadSettings(dir); err != nil {
-			return o, fmt.Errorf("%s is invalid: %w; correct or restore the file", dir.join(settingsFile), err)
-		}
-		if saved.Name != o.Name {
-			return o, newFlagError("dir", "belongs to the cluster "+saved.Name, "use that name, or another directory")
-		}
+	document, err := saved.loadSettings(dir)
+	if err != nil {
+		return o, err
 	}
+	if name := document.recorded.Name; name != "" && name != o.Name {
+		return o, newFlagError("dir", "belongs to the cluster "+name, "use that name, or another directory")
+	}
+	written, hasConfig := saved, dir.has(configFile)
 	if hasConfig {
 		c, err := config.Parse(dir.files[configFile])
 		if err != nil {
@@ -59,52 +35,55 @@ func (o Options) withSavedOptions(dir *directory) (Options, error) {
 		}
 		saved.loadConfig(c)
 	}
-	o.savedConfig, o.savedFingerprint = dir.files[configFile], saved.savedFingerprint
-	o.Nodes = slices.Compact(slices.Sorted(slices.Values(slices.Concat(saved.Nodes, o.Nodes))))
+	o.saved = savedFiles{settings: document, config: dir.files[configFile], labels: map[string]string{}}
 
 	p := flagProblems{}
 	defaults := Defaults()
-	flags, savedFlags, defaultFlags := o.Flags(), saved.Flags(), defaults.Flags()
-	for i, f := range flags {
-		switch previous := savedFlags[i]; {
-		case !slices.Contains(o.ExplicitFlags, f.Name) && reflect.DeepEqual(f.Value, defaultFlags[i].Value):
+	savedOptions, writtenOptions, defaultOptions := saved.options(), written.options(), defaults.options()
+	for i, f := range o.options() {
+		previous := savedOptions[i]
+		isInConfig := hasConfig && f.field != "" && f.appliesTo(&saved)
+		isGiven := slices.Contains(o.ExplicitFlags, f.Name) || !reflect.DeepEqual(f.Value, defaultOptions[i].Value)
+		switch {
+		case isInConfig && document.has(f.Name) && writtenOptions[i].text() != previous.text():
+			o.saved.labels[f.Name] = settingLabel(f.Name)
+			p.addConfigConflict(previous, "remove the key")
+			continue
+		case isInConfig && isGiven && f.text() != previous.text():
+			p.addConfigConflict(previous, "omit it")
+			continue
+		case isInConfig:
+			o.saved.labels[f.Name] = previous.field + " in " + configFile
+		case !isGiven && document.has(f.Name):
+			o.saved.labels[f.Name] = settingLabel(f.Name)
+		}
+		if !isGiven {
 			f.value().Set(previous.value())
-		case reflect.DeepEqual(f.Value, previous.Value):
-		case f.immutable && (f.isSetting() && hasSettings || f.field != "" && hasConfig):
-			p.add(f.Name, "differs from the first run and cannot change",
-				"omit the flag; if no node uses these files yet, delete the output directory and start over")
-		case f.field != "" && hasConfig:
-			p.add(f.Name, "differs from the existing "+configFile+", which init never overwrites",
-				"edit "+f.field+" in that file, and run init again")
+		}
+		if first, ok := document.recorded.Permanent[f.Name]; ok && first != f.text() {
+			p.add(f.Name, "differs from the first run and cannot change", "use "+first+"; "+startOverFix)
 		}
 	}
-	return o, p.err(flags)
+	// Adding a node must not lock out the others.
+	o.Nodes, o.BoundCIDRs = union(saved.Nodes, o.Nodes), union(saved.BoundCIDRs, o.BoundCIDRs)
+	return o, p.err(o.options())
 }
 
-func (o *Options) loadSettings(dir *directory) error {
-	var s settings
-	if err := yaml.Unmarshal(dir.files[settingsFile], &s); err != nil {
-		return err
+const startOverFix = "if no node uses these files yet, delete the output directory and start over"
+
+// addConfigConflict reports a value that differs from its field in an existing configuration.
+func (p flagProblems) addConfigConflict(f Option, undo string) {
+	if f.immutable {
+		p.add(f.Name, "differs from "+f.field+" in "+configFile+", which is part of the identity and cannot change", undo+"; "+startOverFix)
+		return
 	}
-	if s.Name == "" {
-		return errors.New("the name is missing")
-	}
-	o.Name, o.savedFingerprint = s.Name, s.Fingerprint
-	for _, f := range o.Flags() {
-		if value, ok := s.Flags[f.Name]; ok && f.isSetting() {
-			if err := value.Decode(f.Value); err != nil {
-				return err
-			}
-			delete(s.Flags, f.Name)
-		}
-		if f.savedAs != "" && slices.Contains(s.Inputs, f.Name) {
-			f.value().SetString(dir.join(f.savedAs))
-		}
-	}
-	for name := range s.Flags {
-		return fmt.Errorf("the flag %q is unknown", name)
-	}
-	return nil
+	p.add(f.Name, "differs from the existing "+configFile+", which holds the value after the first run",
+		undo+", and edit "+f.field+" in that file")
+}
+
+// union returns the distinct entries of the lists in sorted order.
+func union(lists ...[]string) []string {
+	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(lists...))))
 }
 
 // loadConfig sets the options that correspond to configuration fields.
@@ -131,8 +110,8 @@ func (o *Options) loadConfig(c *config.Config) {
 
 // checkSavedIdentity rejects a configuration that does not belong to the rest of the directory.
 func (o *Options) checkSavedIdentity(c *config.Config) error {
-	switch {
-	case o.savedFingerprint != "" && o.savedFingerprint != c.Fingerprint():
+	switch recorded := o.saved.settings.recorded.Fingerprint; {
+	case recorded != "" && recorded != c.Fingerprint():
 		return newFlagError("dir", "was created with another identity", "restore its "+configFile+" from version control or from a node")
 	case c.Server.SocketPath != o.instance.SocketPath():
 		return newFlagError("dir", "belongs to a provider whose socket is not "+o.instance.SocketPath(),

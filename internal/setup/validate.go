@@ -17,13 +17,13 @@ import (
 // the options before defaulting, so that a missing flag is reported once and not again for each
 // default derived from it.
 func (c *cluster) validate(original *Options) (err error) {
-	o, flags := &c.Options, original.Flags()
+	o, flags := &c.Options, original.options()
 	p := flagProblems{}
 	p.checkRequired(original, flags)
 	p.checkChoices(flags)
 	p.checkApplicable(original)
 	c.config, err = config.Parse(c.configText)
-	if err := p.addConfigProblems(err, o.Flags()); err != nil {
+	if err := p.addConfigProblems(err, o.options()); err != nil {
 		return err
 	}
 	if c.config != nil {
@@ -70,11 +70,17 @@ func (p flagProblems) checkNodes(o *Options) {
 }
 
 // checkRequired reports required flags that are empty.
-func (p flagProblems) checkRequired(o *Options, flags []Flag) {
+func (p flagProblems) checkRequired(o *Options, flags []Option) {
 	for _, f := range flags {
 		if v, isString := f.Value.(*string); isString && *v == "" && f.requiredIf.isMet(o) {
-			p.add(f.Name, "is missing: "+strings.TrimSuffix(f.Help, f.requiredIf.helpSuffix()),
-				fmt.Sprintf("for example --%s %s", f.Name, f.Example))
+			example := fmt.Sprintf("%q", f.Example)
+			switch f.label {
+			case "--" + f.Name:
+				example = f.label + " " + f.Example
+			case settingLabel(f.Name):
+				example = f.Name + ": " + f.Example
+			}
+			p.add(f.Name, "is missing: "+strings.TrimSuffix(f.Help, f.requiredIf.helpSuffix()), "for example "+example)
 		}
 	}
 }
@@ -83,10 +89,10 @@ func (p flagProblems) checkRequired(o *Options, flags []Flag) {
 // type, instead of silently ignoring them. Empty and default values are treated as unset.
 func (p flagProblems) checkApplicable(original *Options) {
 	defaultValues := Defaults()
-	defaults := defaultValues.Flags()
-	for i, f := range original.Flags() {
+	defaults := defaultValues.options()
+	for i, f := range original.options() {
 		flag, value := f.onlyIf.selector()
-		if _, invalid := p[flag]; invalid || flag == "" || f.onlyIf.isMet(original) {
+		if _, invalid := p[flag]; invalid || f.appliesTo(original) {
 			continue
 		}
 		if v := f.value(); !v.IsZero() && !v.Equal(defaults[i].value()) {
@@ -95,7 +101,7 @@ func (p flagProblems) checkApplicable(original *Options) {
 	}
 }
 
-func (p flagProblems) checkChoices(flags []Flag) {
+func (p flagProblems) checkChoices(flags []Option) {
 	for _, f := range flags {
 		if v, isString := f.Value.(*string); isString && f.Choices != nil && !slices.Contains(f.Choices, *v) {
 			p.add(f.Name, "must be one of "+strings.Join(f.Choices, ", "), "use a supported value")
@@ -105,7 +111,7 @@ func (p flagProblems) checkChoices(flags []Flag) {
 
 // addConfigProblems attributes configuration problems to the corresponding flags. It returns an error
 // if a field has no flag.
-func (p flagProblems) addConfigProblems(err error, flags []Flag) error {
+func (p flagProblems) addConfigProblems(err error, flags []Option) error {
 	var e *config.Error
 	if err == nil {
 		return nil
@@ -114,7 +120,7 @@ func (p flagProblems) addConfigProblems(err error, flags []Flag) error {
 		return fmt.Errorf("validating the generated configuration: %w", err)
 	}
 	for _, problem := range e.Problems {
-		i := slices.IndexFunc(flags, func(f Flag) bool { return f.field != "" && f.field == problem.Field })
+		i := slices.IndexFunc(flags, func(f Option) bool { return f.field != "" && f.field == problem.Field })
 		if i < 0 {
 			return e
 		}
@@ -124,10 +130,9 @@ func (p flagProblems) addConfigProblems(err error, flags []Flag) error {
 }
 
 // dropDerived removes problems with defaults that were derived from an invalid or missing flag.
-func (p flagProblems) dropDerived(flags []Flag) {
+func (p flagProblems) dropDerived(flags []Option) {
 	derivedFrom := map[string]string{
-		"tls-server-name": "address", "auth-role": "provider-name",
-		"auth-mount": "auth-method", "socket-group": "group-id",
+		"auth-role": "provider-name", "auth-mount": "auth-method", "socket-group": "group-id",
 		"transit-mount-id": "transit-mount", "key-lineage-id": "transit-key", "cert-common-name": "nodes",
 	}
 	for _, f := range flags {
@@ -147,7 +152,7 @@ func (p flagProblems) checkOpenBaoScript(c *config.Config, o *Options) error {
 		}
 		return nil
 	}
-	return p.addConfigProblems(err, o.Flags())
+	return p.addConfigProblems(err, o.options())
 }
 
 // pathSyntax matches paths that need no quoting in a shell, a systemd unit, tmpfiles.d or a
@@ -208,7 +213,7 @@ func (p flagProblems) checkNodeSettings(o *Options) {
 func (p flagProblems) checkSocketGroup(o *Options) {
 	if o.SocketGroup == "root" || o.SocketGroup == "0" {
 		p.add("socket-group", "is the root group, which would give other processes access",
-			"omit the flag if the API server runs as root; otherwise use the API server's group")
+			"omit it if the API server runs as root; otherwise use the API server's group")
 	}
 	if o.ReportSocket {
 		const text, fix = "is reserved for readers of the node report", "use a different group"

@@ -28,9 +28,12 @@ server:
 
 openbao:
   address: {{quoteall .Endpoints}}
-  # The CA bundle and server name used to verify OpenBao's certificate. System CAs are not used.
+  # The CA bundle that verifies OpenBao's certificate. System CAs are not used.
   caCertFile: {{quote .CACertFile}}
-  tlsServerName: {{quote .TLSServerName}}
+{{- with .TLSServerName}}
+  # The name in every server's certificate, in place of the host in its address.
+  tlsServerName: {{quote .}}
+{{- end}}
   # IDENTITY: never change this value while encrypted data exists, even if OpenBao's address
   # changes.
   instanceId: {{quote .InstanceID}}

@@ -22,8 +22,9 @@ server:
 
 openbao:
   address: ["https://bao-1.example.net:8200", "https://bao-2.example.net:8200"]
-  # The CA bundle and server name used to verify OpenBao's certificate. System CAs are not used.
+  # The CA bundle that verifies OpenBao's certificate. System CAs are not used.
   caCertFile: "/etc/pki/openbao/ca.pem"
+  # The name in every server's certificate, in place of the host in its address.
   tlsServerName: "bao.internal.example.net"
   # IDENTITY: never change this value while encrypted data exists, even if OpenBao's address
   # changes.

@@ -1,21 +1,26 @@
-# Flags that 'kubectl baokms init' reuses in later runs. The others are in config.yaml.
-name: workload-a
-fingerprint: cfg1.zMpHlC0CCkOLimhlZJ3Aay3jHAS7mwMv4lx7l1RmDBM
-flags:
-  backend: openbao
-  bound-cidrs: []
-  cert-common-name: control-plane-node
-  cert-days: 1825
-  for: static-pod
-  group-id: 981
-  image: registry.example.net/bao-kms-provider:v1.2.3
-  new-cluster: false
-  nodes:
-    - control-plane
-  resources:
-    - secrets
-    - configmaps
-    - '*.example.net'
-  user-id: 980
-inputs:
-  - ca
+# Settings of 'kubectl baokms init'. The provider's own settings are in config.yaml.
+# See https://github.com/baokms/baokms/blob/main/docs/reference/init.md
+
+ca: ca.pem
+nodes:
+  - control-plane
+for: static-pod
+image: registry.example.net/bao-kms-provider:v1.2.3
+resources:
+  - secrets
+  - configmaps
+  - '*.example.net'
+backend: openbao
+cert-common-name: control-plane-node
+cert-days: 1825
+user-id: 980
+group-id: 981
+# init records the values that must never change. Do not edit them.
+recorded:
+  name: workload-a
+  fingerprint: cfg1.zMpHlC0CCkOLimhlZJ3Aay3jHAS7mwMv4lx7l1RmDBM
+  permanent:
+    for: static-pod
+    group-id: "981"
+    resources: secrets,configmaps,*.example.net
+    user-id: "980"

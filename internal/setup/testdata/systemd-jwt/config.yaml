@@ -18,9 +18,8 @@ server:
 
 openbao:
   address: "https://openbao.example.net:8200"
-  # The CA bundle and server name used to verify OpenBao's certificate. System CAs are not used.
+  # The CA bundle that verifies OpenBao's certificate. System CAs are not used.
   caCertFile: "/etc/openbao-kms/ca.pem"
-  tlsServerName: "openbao.example.net"
   # IDENTITY: never change this value while encrypted data exists, even if OpenBao's address
   # changes.
   instanceId: "bao-prod-a"

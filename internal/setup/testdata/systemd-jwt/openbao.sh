@@ -7,7 +7,7 @@
 set -e
 dir=$(dirname "$0")
 export BAO_ADDR=https://openbao.example.net:8200 BAO_NAMESPACE='' \
-  BAO_TLS_SERVER_NAME=openbao.example.net
+  BAO_TLS_SERVER_NAME=''
 if [ -z "${BAO_CACERT:-}" ] && [ -f "$dir/ca.pem" ]; then export BAO_CACERT="$dir/ca.pem"; fi
 
 # Use one key per cluster. Disable upsert so that an encrypt request cannot create a key.

@@ -1,21 +1,21 @@
-# Flags that 'kubectl baokms init' reuses in later runs. The others are in config.yaml.
-name: workload-a
-fingerprint: cfg1.yHwIrx0S9XFM1Wd8NxPPnzOgVwBgTzQ1v0D3nhZhIDg
-flags:
-  backend: openbao
-  bound-cidrs: []
-  cert-common-name: ""
-  cert-days: 1825
-  for: talos
-  group-id: 10001
-  image: registry.example.net/bao-kms-provider:v1.2.3
-  new-cluster: false
-  nodes:
-    - control-plane
-  resources:
-    - secrets
-  user-id: 10001
-inputs:
-  - ca
-  - migrate-from
-  - talos-config
+# Settings of 'kubectl baokms init'. The provider's own settings are in config.yaml.
+# See https://github.com/baokms/baokms/blob/main/docs/reference/init.md
+
+ca: ca.pem
+nodes:
+  - control-plane
+for: talos
+image: registry.example.net/bao-kms-provider:v1.2.3
+resources:
+  - secrets
+migrate-from: private/migrate-from.yaml
+talos-config: private/talos-config.yaml
+new-cluster: false
+backend: openbao
+# init records the values that must never change. Do not edit them.
+recorded:
+  name: workload-a
+  fingerprint: cfg1.yHwIrx0S9XFM1Wd8NxPPnzOgVwBgTzQ1v0D3nhZhIDg
+  permanent:
+    for: talos
+    resources: secrets
