@@ -30,7 +30,8 @@ type directory struct {
 
 // reusedFiles are the patterns of the files that a later run reads.
 var reusedFiles = []string{
-	settingsFile, configFile, planFile, gitignoreFile, clientCAFile, clientCAKeyFile, migrateFromFile, credentialDir + "/*/*",
+	settingsFile, configFile, planFile, gitignoreFile, clientCAFile, clientCAKeyFile, migrateFromFile, talosConfigFile,
+	credentialDir + "/*/*",
 }
 
 // readDirectory returns a *FlagError unless path is absent, empty or the output of an earlier run.
@@ -56,6 +57,9 @@ func readDirectory(path string) (*directory, error) {
 			if d.files[name], err = os.ReadFile(d.join(name)); err != nil {
 				return nil, err
 			}
+			if err := d.checkContent(name, d.files[name]); err != nil {
+				return nil, err
+			}
 		}
 	}
 	if len(entries) > 0 && !d.has(settingsFile) && !d.has(configFile) {
@@ -79,6 +83,9 @@ func (d *directory) keepExisting(name string, initial []byte) []byte {
 // writeFiles writes the changed files in order, and returns their report entries. Each write is
 // atomic, so an interrupted run can be repeated.
 func (d *directory) writeFiles(files []file) (entries []output.File, err error) {
+	if err := d.checkWritable(files); err != nil {
+		return nil, err
+	}
 	for _, f := range files {
 		existing, err := os.ReadFile(d.join(f.name))
 		changed := err != nil || !bytes.Equal(existing, f.content)

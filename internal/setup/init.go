@@ -193,7 +193,7 @@ func (c *cluster) nextSteps(dir *directory, bundles []*bundle.Bundle) []output.S
 			"when it is in %s/NODE. See %sinstall/credentials.md", credentialDir, docsURL)})
 	}
 	return append(steps, c.installStep(dir), output.Step{
-		Text: "Back up the output directory. You can commit it to Git, because its .gitignore excludes the secret files",
+		Text: "Back up the output directory. Its .gitignore keeps Git from adding the bundles and private/, so back those up separately",
 	})
 }
 

@@ -11,7 +11,7 @@ import (
 // when it is returned.
 type FlagError struct {
 	// Problems name the place to change in their Field: NAME, a flag with its dashes, "KEY in
-	// init.yaml" or "FIELD in config.yaml". They never contain the rejected value.
+	// init.yaml", "FIELD in config.yaml" or a file. They never contain the rejected value.
 	Problems []config.Problem
 }
 
@@ -38,6 +38,10 @@ func newFlagProblem(flag, text, fix string) config.Problem {
 
 func newFlagError(flag, text, fix string) error {
 	return &FlagError{[]config.Problem{newFlagProblem(flag, text, fix)}}
+}
+
+func newFileError(path, text, fix string) error {
+	return &FlagError{[]config.Problem{{Field: path, Text: text, Fix: fix}}}
 }
 
 func (p flagProblems) add(flag, text, fix string) {

@@ -56,9 +56,8 @@ func (o *Options) loadSettings(dir *directory) (settingsDocument, error) {
 		err = errors.New("it has more than one document")
 	}
 	if err != nil && !errors.Is(err, io.EOF) {
-		return document, &FlagError{[]config.Problem{{
-			Field: dir.join(settingsFile), Text: "is not a YAML map of settings: " + err.Error(), Fix: "correct, decrypt or restore the file",
-		}}}
+		return document, newFileError(dir.join(settingsFile), "is not a YAML map of settings: "+err.Error(),
+			"correct, decrypt or restore the file")
 	}
 	var problems []config.Problem
 	options := o.options()

@@ -51,9 +51,7 @@ func (p flagProblems) checkTalos(o *Options) talosAPIServer {
 		p.add("talos-config", "refers to a file that "+text, fix)
 	}
 	documents, err := parseTalosDocuments(content)
-	var main struct{ Machine struct{ Type string } }
-	if err != nil || documents[""] == nil || documents[""].Decode(&main) != nil ||
-		main.Machine.Type != "controlplane" && main.Machine.Type != "init" {
+	if err != nil || !isTalosControlPlane(documents) {
 		p.add("talos-config", "is not a control-plane machine configuration", fix)
 	}
 	apiServer, err := convertTalosAPIServer(documents)
@@ -61,6 +59,11 @@ func (p flagProblems) checkTalos(o *Options) talosAPIServer {
 		p.add("talos-config", err.Error(), "see the limitations in "+docsURL+"install/talos.md")
 	}
 	return apiServer
+}
+
+func isTalosControlPlane(documents map[string]*yaml.Node) bool {
+	var main struct{ Machine struct{ Type string } }
+	return documents[""] != nil && documents[""].Decode(&main) == nil && (main.Machine.Type == "controlplane" || main.Machine.Type == "init")
 }
 
 // parseTalosDocuments returns the documents by kind. The main document has no kind.
