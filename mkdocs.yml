@@ -159,6 +159,7 @@ nav:
           - design/registry.md
           - design/kms-service.md
           - design/openbao.md
+          - design/specification.md
           - design/config-and-cli.md
           - design/install.md
           - design/observability.md
