@@ -33,6 +33,7 @@ func TestCauseClassesAndCodes(t *testing.T) {
 		DiscoveryFailed:     {"key_metadata_refresh_failed", codes.Unavailable},
 		NotHealthy:          {"status_stale", codes.FailedPrecondition},
 		CiphertextRejected:  {"aad_mismatch", codes.InvalidArgument},
+		VersionBlocked:      {"status_stale", codes.FailedPrecondition},
 		RequestRejected:     {"unknown", codes.Internal},
 		KeyUnsupported:      {"transit_key_missing", codes.NotFound},
 		KeyUnverified:       {"transit_key_missing", codes.Unavailable},

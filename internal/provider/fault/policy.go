@@ -53,6 +53,7 @@ const (
 	NotHealthy          // Encrypt was called while the provider was unhealthy
 	// Errors returned by OpenBao.
 	CiphertextRejected // modified ciphertext, wrong associated data or wrong key version
+	VersionBlocked     // a minimum version setting blocks the version that Encrypt uses
 	RequestRejected    // a 4xx response that no other cause covers
 	KeyMissing         // the Transit key or its mount does not exist
 	KeyUnverified      // the server has another key than the one that the provider uses
@@ -110,20 +111,24 @@ var policy = [causeCount]policyEntry{
 	NotHealthy:          {ClassStatusStale, codes.FailedPrecondition, "the KMS provider is not healthy; see its /ready endpoint"},
 
 	CiphertextRejected: {ClassAADMismatch, codes.InvalidArgument, "OpenBao rejected the ciphertext"},
-	RequestRejected:    {ClassUnknown, codes.Internal, "OpenBao rejected the request"},
-	KeyMissing:         {ClassKeyMissing, codes.NotFound, "the Transit key does not exist"},
-	KeyUnverified:      {ClassKeyMissing, codes.Unavailable, "OpenBao could not prove that it has the expected Transit key"},
-	KeyUnsupported:     {ClassKeyMissing, codes.NotFound, "the Transit key cannot be used"},
-	PolicyDenied:       {ClassPolicyDenied, codes.PermissionDenied, "the OpenBao policy denied the request"},
-	RetryRejected:      {ClassAuthFailed, codes.PermissionDenied, "OpenBao also rejected the replacement token"},
-	Unauthenticated:    {ClassAuthFailed, codes.Unauthenticated, "OpenBao rejected the provider's token"},
-	LoginRejected:      {ClassAuthFailed, codes.Unauthenticated, "the provider could not log in to OpenBao"},
-	RecoveryDelayed:    {ClassAuthFailed, codes.Unauthenticated, "the provider is backing off before the next OpenBao login"},
-	DenialDelayed:      {ClassPolicyDenied, codes.Unauthenticated, "the OpenBao policy also denied a new token; backing off"},
-	RateLimited:        {ClassOpenBaoRateLimited, codes.ResourceExhausted, "the OpenBao rate limit was exceeded"},
-	Sealed:             {ClassOpenBaoSealed, codes.Unavailable, "OpenBao is sealed"},
-	Unavailable:        {ClassOpenBaoUnavailable, codes.Unavailable, "OpenBao is unavailable"},
-	ResponseInvalid:    {ClassOpenBaoUnavailable, codes.Unavailable, "OpenBao returned an invalid response"},
+	VersionBlocked: {
+		ClassStatusStale, codes.FailedPrecondition,
+		"min_encryption_version or min_decryption_version in OpenBao blocks the active key version",
+	},
+	RequestRejected: {ClassUnknown, codes.Internal, "OpenBao rejected the request"},
+	KeyMissing:      {ClassKeyMissing, codes.NotFound, "the Transit key does not exist"},
+	KeyUnverified:   {ClassKeyMissing, codes.Unavailable, "OpenBao could not prove that it has the expected Transit key"},
+	KeyUnsupported:  {ClassKeyMissing, codes.NotFound, "the Transit key cannot be used"},
+	PolicyDenied:    {ClassPolicyDenied, codes.PermissionDenied, "the OpenBao policy denied the request"},
+	RetryRejected:   {ClassAuthFailed, codes.PermissionDenied, "OpenBao also rejected the replacement token"},
+	Unauthenticated: {ClassAuthFailed, codes.Unauthenticated, "OpenBao rejected the provider's token"},
+	LoginRejected:   {ClassAuthFailed, codes.Unauthenticated, "the provider could not log in to OpenBao"},
+	RecoveryDelayed: {ClassAuthFailed, codes.Unauthenticated, "the provider is backing off before the next OpenBao login"},
+	DenialDelayed:   {ClassPolicyDenied, codes.Unauthenticated, "the OpenBao policy also denied a new token; backing off"},
+	RateLimited:     {ClassOpenBaoRateLimited, codes.ResourceExhausted, "the OpenBao rate limit was exceeded"},
+	Sealed:          {ClassOpenBaoSealed, codes.Unavailable, "OpenBao is sealed"},
+	Unavailable:     {ClassOpenBaoUnavailable, codes.Unavailable, "OpenBao is unavailable"},
+	ResponseInvalid: {ClassOpenBaoUnavailable, codes.Unavailable, "OpenBao returned an invalid response"},
 
 	TLSFailed:        {ClassOpenBaoTLS, codes.Unavailable, "the TLS connection to OpenBao failed"},
 	DNSFailed:        {ClassOpenBaoDNS, codes.Unavailable, "OpenBao's host name could not be resolved"},

@@ -22,7 +22,7 @@ import (
 
 // transitFailures lists the causes that the Transit client can return.
 var transitFailures = []fault.Cause{
-	fault.CiphertextRejected, fault.RequestRejected, fault.KeyMissing, fault.PolicyDenied, fault.Unauthenticated,
+	fault.CiphertextRejected, fault.VersionBlocked, fault.RequestRejected, fault.KeyMissing, fault.PolicyDenied, fault.Unauthenticated,
 	fault.LoginRejected, fault.RecoveryDelayed, fault.RateLimited, fault.Sealed, fault.Unavailable, fault.TLSFailed,
 	fault.DNSFailed, fault.ConnectionFailed, fault.TimedOut, fault.BreakerOpen, fault.ResponseOverLimit,
 	fault.ResponseInvalid, fault.DenialDelayed, fault.RetryRejected,

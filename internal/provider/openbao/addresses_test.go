@@ -214,7 +214,7 @@ func TestFailoverByResponse(t *testing.T) {
 		{Encrypt, 429, "rate limit quota exceeded", fault.None},
 		{Decrypt, 412, "", fault.None},
 		{JWTLogin, 400, "role could not be found", fault.None},
-		{Encrypt, 400, textBelowMinimum, fault.RequestRejected},
+		{Encrypt, 400, textBelowMinimum, fault.VersionBlocked},
 	} {
 		t.Run(strconv.Itoa(c.status)+" "+c.text, func(t *testing.T) {
 			var first, second atomic.Int32

@@ -161,10 +161,6 @@ var (
 		"message authentication failed",
 		"invalid ciphertext",
 	}
-	textsVersion = []string{
-		textAboveLatest,
-		textBelowMinimum,
-	}
 )
 
 // missingKeyNextStep is the remedy for a Transit key that does not exist.
@@ -197,8 +193,11 @@ func classifyTransit(op Operation, body []byte) (cause fault.Cause, detail, next
 			"restore OpenBao from a backup that contains that version"
 	case op == Decrypt && hasErrorText(body, textsCiphertext...):
 		return fault.CiphertextRejected, "the ciphertext was modified or belongs to another key or cluster", ""
-	case op == Encrypt && hasErrorText(body, textsVersion...):
-		return fault.RequestRejected, "the key version is outside the allowed range", "check the key's min_encryption_version"
+	case op == Encrypt && hasErrorText(body, textBelowMinimum):
+		return fault.VersionBlocked, "", "lower min_encryption_version, or wait until the pending version is promoted"
+	case op == Encrypt && hasErrorText(body, textAboveLatest):
+		return fault.RequestRejected, "the key version is newer than the latest version",
+			"check whether the server lags or was restored from an older backup"
 	}
 	return fault.RequestRejected, "", "see OpenBao's audit log"
 }

@@ -36,7 +36,7 @@ func TestStatusFailures(t *testing.T) {
 			"encrypt above latest", Encrypt, 400, "requested version for encryption is higher than the latest key version", fault.RequestRejected,
 		},
 		{
-			"encrypt below minimum", Encrypt, 400, "requested version for encryption is less than the minimum encryption key version", fault.RequestRejected,
+			"encrypt below minimum", Encrypt, 400, "requested version for encryption is less than the minimum encryption key version", fault.VersionBlocked,
 		},
 		{"ciphertext error on encrypt", Encrypt, 400, "invalid ciphertext: no prefix", fault.RequestRejected},
 		{"other 400", Decrypt, 400, canaryText, fault.RequestRejected},

@@ -63,8 +63,8 @@ func (v *VerifiedClient) lastProvenToken() openbao.Secret {
 }
 
 // errCanaryBlocked means that the server has the expected mount but may not decrypt the canary.
-var errCanaryBlocked = &fault.Error{Cause: fault.RequestRejected, Op: opVerify, Err: openbao.ErrBelowMinimum,
-	Detail: "the active key version is below min_decryption_version", NextStep: "lower min_decryption_version"}
+var errCanaryBlocked = &fault.Error{Cause: fault.VersionBlocked, Op: opVerify, Err: openbao.ErrBelowMinimum,
+	NextStep: "lower min_decryption_version"}
 
 // verifyIdentity is like verify, but accepts a blocked canary, so that the provider can learn of
 // the raised minimum and move to a newer version.

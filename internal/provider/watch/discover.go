@@ -52,7 +52,8 @@ func (d *discoveryGroup) close() {
 // or promotes a version.
 //
 // Afterward, the caller should look up keyID in the current view, even after an error. The error has
-// cause fault.DiscoveryFailed or is ctx.Err(). Canceling ctx does not cancel the shared attempt.
+// cause fault.DiscoveryFailed or is ctx.Err(). Discover returns after DiscoveryTimeout at the latest.
+// Neither that nor canceling ctx cancels the shared attempt.
 func (w *Watcher) Discover(ctx context.Context, keyID string, annotations map[string][]byte) error {
 	view := w.opts.Current.Load()
 	if view.IsRecorded(keyID) {
@@ -75,6 +76,8 @@ func (w *Watcher) Discover(ctx context.Context, keyID string, annotations map[st
 	select {
 	case <-d.done:
 		return d.err
+	case <-time.After(w.opts.DiscoveryTimeout):
+		return fault.New(fault.DiscoveryFailed, opDiscover, "there was no result within openbao.timeout", "see status.probe in the log")
 	case <-ctx.Done():
 		return ctx.Err()
 	}
@@ -98,7 +101,7 @@ func (w *Watcher) joinDiscovery(keyID string) (*discovery, error) {
 	d := &discovery{done: make(chan struct{}), requested: map[string]bool{keyID: true}}
 	s.current = d
 	providerCtx := s.providerCtx
-	// The goroutine exits on provider shutdown or DiscoveryTimeout. close waits for it.
+	// The goroutine exits on provider shutdown or after its timeouts. close waits for it.
 	s.running.Go(func() {
 		var startedAt time.Time
 		startedAt, d.err = w.runDiscovery(providerCtx, d)
@@ -121,11 +124,13 @@ func (w *Watcher) runDiscovery(providerCtx context.Context, d *discovery) (start
 			"timed out waiting for a slow probe to finish", "see status.probe in the log")
 	}
 	defer w.unlock()
-	// Time spent waiting for the lock does not reduce the read timeout.
+	// The read gets the full timeout, even if its callers leave first. With only the remainder, a
+	// request could make the provider unhealthy while OpenBao is merely slow.
 	ctx, cancel := context.WithTimeout(providerCtx, w.opts.DiscoveryTimeout)
 	defer cancel()
 	startedAt = time.Now()
 	err = recoverPanic(func() error { return w.discoverLocked(ctx, d, startedAt) })
+	w.requestEarlyProbe()
 	switch {
 	case err == nil:
 		w.logProbe(probeDiscovery, startedAt, "", fault.ClassNone, nil)
@@ -133,7 +138,6 @@ func (w *Watcher) runDiscovery(providerCtx context.Context, d *discovery) (start
 	case providerCtx.Err() == nil:
 		w.logProbe(probeDiscovery, startedAt, reasonOf(err), classOf(err), err)
 	}
-	w.requestEarlyProbe()
 	return startedAt, fault.Wrap(fault.DiscoveryFailed, opDiscover, dropContextError(err))
 }
 
@@ -161,9 +165,10 @@ func (w *Watcher) discoverLocked(ctx context.Context, d *discovery, startedAt ti
 		w.recordMetadataResult(startedAt, err)
 		return err
 	}
-	if err := w.checkEvidence(md); err != nil {
+	if err := w.checkEncryptionAllowed(md); err != nil {
+		// The discovery itself succeeds. The result replaces that of the last metadata probe.
 		w.recordMetadataResult(startedAt, err)
-		w.requestEarlyProbe()
+		w.logProbe(probeMetadata, startedAt, w.metadata.Reason, w.metadata.Class, err)
 	}
 	switch {
 	case w.opts.Store.Attempt() != nil:

@@ -103,10 +103,15 @@ func TestDiscoveryStopsOnShutdown(t *testing.T) {
 		result := make(chan error, 1)
 		go func() { result <- n.watcher.Discover(t.Context(), unknownKeyID(), nil) }()
 		synctest.Wait()
+		stoppedAt := time.Now()
 		n.stop()
 		if err := <-result; fault.CauseOf(err) != fault.DiscoveryFailed {
 			t.Errorf("error %v, want DiscoveryFailed", err)
 		}
+		if elapsed := time.Since(stoppedAt); elapsed != 0 {
+			t.Errorf("the shutdown waited %v for the discovery", elapsed)
+		}
+		n.wantHealthy(1)
 		if err := n.watcher.Discover(t.Context(), unknownKeyID(), nil); fault.CauseOf(err) != fault.DiscoveryFailed {
 			t.Errorf("after shutdown: %v, want DiscoveryFailed", err)
 		}
@@ -130,10 +135,126 @@ func TestFailedDiscoveryAffectsHealth(t *testing.T) {
 				if err := n.watcher.Discover(t.Context(), unknownKeyID(), nil); fault.CauseOf(err) != fault.DiscoveryFailed {
 					t.Fatalf("error %v, want DiscoveryFailed", err)
 				}
+				synctest.Wait() // The caller and the read time out together.
 				n.wantReasons(c.reason)
 			})
 		})
 	}
+}
+
+func TestDiscoveryAppliesChecksOfProbe(t *testing.T) {
+	for want, injectFault := range map[status.Reason]func(*fakeTransit){
+		status.EncryptionBlocked: func(b *fakeTransit) { b.key.MinEncryption = 2 },
+		status.VersionsBlocked:   func(b *fakeTransit) { b.key.MinDecryption = 2 },
+		status.ProfileInvalid:    func(b *fakeTransit) { b.key.Exportable = true },
+		status.UpsertAllowed:     func(b *fakeTransit) { b.upsertDisabled = false },
+	} {
+		t.Run(string(want), func(t *testing.T) {
+			withNode(t, func(t *testing.T, n *node, b *fakeTransit) {
+				b.rotate()
+				b.update(injectFault)
+				n.watcher.Discover(t.Context(), unknownKeyID(), nil)
+				n.wantReasons(want)
+				if n.countProbeWarnings(want) != 1 {
+					t.Errorf("the discovery did not log its reason once:\n%s", n.log)
+				}
+				if _, known := n.current.Load().Lookup(unknownKeyID()); !known {
+					t.Error("version 2 is not available to Decrypt")
+				}
+				n.waitProbes(1)
+				n.wantReasons(want)
+			})
+		})
+	}
+}
+
+func TestDiscoveryDetectsRevokedCapabilities(t *testing.T) {
+	withNode(t, func(t *testing.T, n *node, b *fakeTransit) {
+		b.update(func(b *fakeTransit) { b.denied, b.deepErr = true, newFault(fault.PolicyDenied) })
+		if err := n.watcher.Discover(t.Context(), unknownKeyID(), nil); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Second)
+		synctest.Wait()
+		n.wantReasons(status.DeepProbeFailed)
+	})
+}
+
+func TestDiscoveryReleasesCallerAfterOneTimeout(t *testing.T) {
+	withNode(t, func(t *testing.T, n *node, b *fakeTransit) {
+		b.update(func(b *fakeTransit) { b.latency = discoveryTimeout * 3 / 4 })
+		time.Sleep(probeInterval)
+		synctest.Wait() // A probe has started, and the discovery must wait for it.
+		b.rotate()
+		ctx, cancel := context.WithTimeout(t.Context(), discoveryTimeout*3/2)
+		defer cancel()
+		startedAt := time.Now()
+		if err := n.watcher.Discover(ctx, unknownKeyID(), nil); fault.ClassOf(err) != fault.ClassMetadataRefresh {
+			t.Errorf("error %v, want the class %s", err, fault.ClassMetadataRefresh)
+		}
+		if elapsed := time.Since(startedAt); elapsed != discoveryTimeout {
+			t.Errorf("the caller waited %v, want openbao.timeout %v", elapsed, discoveryTimeout)
+		}
+		time.Sleep(discoveryTimeout)
+		synctest.Wait()
+		if !n.current.Load().IsRecorded(unknownKeyID()) {
+			t.Error("the read did not finish after its caller had left")
+		}
+		n.wantHealthy(1)
+	})
+}
+
+func TestDiscoveryDoesNotPromote(t *testing.T) {
+	withNode(t, func(t *testing.T, n *node, b *fakeTransit) {
+		b.rotate()
+		n.waitProbes(requiredObservations - 1)
+		n.watcher.lock(t.Context())
+		n.watcher.opts.ActivationDelay = probeInterval / 3
+		n.watcher.unlock()
+		n.waitProbes(1)
+		time.Sleep(probeInterval * 2 / 3)
+		if deadline := n.current.Load().Facts().PromotionAt; deadline.IsZero() || deadline.After(time.Now()) {
+			t.Fatalf("the activation deadline is %v, want one in the past", deadline)
+		}
+		if err := n.watcher.Discover(t.Context(), testScope.KeyID(9, 9), nil); err != nil {
+			t.Fatal(err)
+		}
+		n.wantHealthy(1)
+		n.waitProbes(1)
+		n.wantHealthy(2)
+	})
+}
+
+// After a restart, the version is stable but the delay has not started.
+func TestDiscoveryDoesNotStartActivationDelay(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, path := newFakeTransit(), statePath(t)
+		first := newNode(t, b, path)
+		first.start()
+		b.rotate()
+		first.waitProbes(requiredObservations)
+		first.stop()
+
+		b.update(func(b *fakeTransit) { b.readErr = newFault(fault.Sealed) })
+		n := newNode(t, b, path)
+		defer n.stop()
+		started := make(chan error)
+		go func() { started <- n.watcher.Start(t.Context(), 0, time.Hour, nil) }()
+		synctest.Wait()
+		b.update(func(b *fakeTransit) { b.readErr = nil })
+		if err := n.watcher.Discover(t.Context(), testScope.KeyID(9, 9), nil); err != nil {
+			t.Error(err)
+		}
+		if facts := n.current.Load().Facts(); facts.Metadata.SeenAt.IsZero() || !facts.PromotionAt.IsZero() {
+			t.Errorf("metadata read at %v, activation deadline %v; want a read and no deadline", facts.Metadata.SeenAt, facts.PromotionAt)
+		}
+		if err := <-started; err != nil {
+			t.Fatal(err)
+		}
+		if remaining := time.Until(n.current.Load().Facts().PromotionAt); remaining != activationDelay {
+			t.Errorf("%v remain after the first successful probe, want the full delay", remaining)
+		}
+	})
 }
 
 func TestDiscoveryDoesNotMoveActivationDeadline(t *testing.T) {
@@ -174,14 +295,18 @@ func TestDiscoveryLockTimeoutDoesNotConsumeRateLimit(t *testing.T) {
 func TestSlowDiscoveryKeepsProviderHealthy(t *testing.T) {
 	withNode(t, func(t *testing.T, n *node, b *fakeTransit) {
 		b.update(func(b *fakeTransit) { b.latency = 1100 * time.Millisecond })
-		for _, wait := range []time.Duration{0, probeInterval - 100*time.Millisecond} {
-			n.waitProbes(1)
-			time.Sleep(wait)
-			if err := n.watcher.Discover(t.Context(), unknownKeyID(), nil); err != nil {
-				t.Errorf("%v after a probe: %v", wait, err)
-			}
-			n.wantHealthy(1)
+		n.waitProbes(1)
+		// The wait for the probe and the read together exceed the timeout.
+		if err := n.watcher.Discover(t.Context(), unknownKeyID(), nil); fault.CauseOf(err) != fault.DiscoveryFailed {
+			t.Errorf("during a probe: %v, want DiscoveryFailed", err)
 		}
+		synctest.Wait()
+		n.wantHealthy(1)
+		time.Sleep(probeInterval + probeInterval/2)
+		if err := n.watcher.Discover(t.Context(), unknownKeyID(), nil); err != nil {
+			t.Errorf("between probes: %v", err)
+		}
+		n.wantHealthy(1)
 	})
 }
 

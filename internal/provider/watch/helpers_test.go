@@ -172,12 +172,27 @@ type node struct {
 	watcher *Watcher
 	store   *store.Store
 	log     *logtest.Buffer
+	probes  *probeCounter
 	stop    func()
 }
 
-type noopObserver struct{}
+// probeCounter is an Observer that counts metadata probes by status.
+type probeCounter struct {
+	mu     sync.Mutex
+	counts map[string]int
+}
 
-func (noopObserver) MetadataObserved(string) {}
+func (c *probeCounter) MetadataObserved(status string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.counts[status]++
+}
+
+func (c *probeCounter) count(reason status.Reason) int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.counts[string(reason)]
+}
 
 // newNode creates a node that uses the state file at path, which may already exist.
 func newNode(t *testing.T, b *fakeTransit, path string) *node {
@@ -193,6 +208,7 @@ func newNodeWithCount(t *testing.T, b *fakeTransit, path string, count int) *nod
 		t.Fatal(err)
 	}
 	n := &node{t: t, bao: b, path: path, current: new(status.Current), store: s, log: new(logtest.Buffer)}
+	n.probes = &probeCounter{counts: map[string]int{}}
 	n.watcher = New(Options{
 		Transit: b, Store: s, Current: n.current, Scope: testScope, Fingerprint: testScope.Fingerprint("m", "k"),
 		Rules: registry.Rules{StableObservations: count, RejectRollback: true,
@@ -203,7 +219,7 @@ func newNodeWithCount(t *testing.T, b *fakeTransit, path string, count int) *nod
 		Clock:     func(context.Context) time.Time { return time.Time{} },
 		ClusterID: func() string { return "" },
 		Logger:    slog.New(slog.NewJSONHandler(n.log, nil)),
-		Observer:  noopObserver{},
+		Observer:  n.probes,
 	})
 	n.stop = func() { s.Close() }
 	return n
@@ -279,6 +295,16 @@ func (n *node) logRecords(message string) (found []map[string]any) {
 		}
 	}
 	return found
+}
+
+// countProbeWarnings returns the number of status.probe warnings with the given reason.
+func (n *node) countProbeWarnings(reason status.Reason) (count int) {
+	for _, record := range n.logRecords("status.probe") {
+		if record["level"] == slog.LevelWarn.String() && record["reason"] == string(reason) {
+			count++
+		}
+	}
+	return count
 }
 
 func statePath(t *testing.T) string { return filepath.Join(t.TempDir(), "key-registry.json") }

@@ -3,6 +3,7 @@ package watch
 import (
 	"bytes"
 	"fmt"
+	"maps"
 	"os"
 	"slices"
 	"strings"
@@ -89,6 +90,63 @@ func TestFailedObservationSaveKeepsProviderHealthy(t *testing.T) {
 		}
 		n.waitProbes(1 + int(activationDelay/probeInterval))
 		n.wantHealthy(2)
+	})
+}
+
+func TestToleratedSaveFailureIsLoggedAndCounted(t *testing.T) {
+	withNode(t, func(t *testing.T, n *node, b *fakeTransit) {
+		b.rotate()
+		n.waitProbes(1)
+		n.breakStateFile()
+		const failures = 3
+		n.waitProbes(failures)
+		n.wantHealthy(1)
+		n.repairStorage()
+		n.waitProbes(2)
+		if got := n.countProbeWarnings(status.StateSaveFailed); got != failures {
+			t.Errorf("%d warnings, want %d", got, failures)
+		}
+		if got := n.probes.count(status.StateSaveFailed); got != failures {
+			t.Errorf("%d probes were counted as failed, want %d", got, failures)
+		}
+	})
+}
+
+// rollBack removes the latest version, as the restore of an older snapshot does.
+func rollBack(b *fakeTransit) {
+	b.key.CreatedAtUnix = maps.Clone(b.key.CreatedAtUnix)
+	delete(b.key.CreatedAtUnix, b.key.Latest)
+	b.key.Latest--
+}
+
+func TestFailedObservationSaveDoesNotHideRollback(t *testing.T) {
+	withNode(t, func(t *testing.T, n *node, b *fakeTransit) {
+		b.rotate()
+		n.waitProbes(1)
+		n.breakStateFile()
+		n.waitProbes(1)
+		n.wantHealthy(1)
+		b.update(rollBack)
+		n.waitProbes(1)
+		n.wantReasons(status.VersionRollback)
+	})
+}
+
+// Only the recovered registry contains the version that OpenBao has lost in the meantime.
+func TestRecoveredSaveIsValidatedBeforeHealthReturns(t *testing.T) {
+	withNode(t, func(t *testing.T, n *node, b *fakeTransit) {
+		n.breakStateFile()
+		b.rotate()
+		n.waitProbes(1)
+		n.wantReasons(status.StateSaveFailed)
+		b.update(rollBack)
+		n.repairStorage()
+		// Stop at the probe that recovers the save, because the next one validates in any case.
+		for n.isDegraded() {
+			time.Sleep(100 * time.Millisecond)
+			synctest.Wait()
+		}
+		n.wantReasons(status.VersionRollback)
 	})
 }
 

@@ -69,7 +69,7 @@ func (w *Watcher) runMetadataProbe(ctx context.Context) {
 		if err := w.applyMetadata(ctx, md); err != nil {
 			return err
 		}
-		return w.checkEvidence(md)
+		return w.checkEncryptionAllowed(md)
 	})
 	if ctx.Err() != nil {
 		return

@@ -24,7 +24,7 @@ func (w *Watcher) applyMetadata(ctx context.Context, md registry.Metadata) error
 	}
 	if err := w.opts.Store.Verify(); err != nil {
 		w.recordPersistenceError(err)
-		return w.validateMetadata(md)
+		return w.registry.Validate(md, w.opts.Rules)
 	}
 	w.markPersisted()
 	w.logPersistenceRecovered()
@@ -34,11 +34,11 @@ func (w *Watcher) applyMetadata(ctx context.Context, md registry.Metadata) error
 		return err
 	}
 	if change.NeedsSave() && w.saveRegistry(next, change) != nil {
-		return w.checkEncryptionAllowed(md)
+		return nil
 	}
 	w.updateActivationDeadline(ctx, md)
 	w.promoteIfReady(ctx, md)
-	return w.checkEncryptionAllowed(md)
+	return nil
 }
 
 // recoverAndValidate retries the outstanding save and validates the registry against md. It may
@@ -54,24 +54,17 @@ func (w *Watcher) recoverAndValidate(ctx context.Context, md registry.Metadata) 
 	if recovered {
 		w.updateActivationDeadline(ctx, md)
 	}
-	return w.checkEncryptionAllowed(md)
+	return nil
 }
 
-// validateMetadata validates md without changing the registry.
-func (w *Watcher) validateMetadata(md registry.Metadata) error {
-	if err := w.registry.Validate(md, w.opts.Rules); err != nil {
-		return err
-	}
-	return w.checkEncryptionAllowed(md)
-}
-
-// checkEncryptionAllowed returns an error if min_encryption_version blocks the active version. That
-// makes the provider unhealthy but does not stop a rotation.
+// checkEncryptionAllowed returns an error if md, which is valid for the registry, must nevertheless
+// stop Encrypt. That makes the provider unhealthy, but stops neither Decrypt nor a rotation. Probes
+// and discoveries both call it after their transition, which may have changed the active version.
 func (w *Watcher) checkEncryptionAllowed(md registry.Metadata) error {
-	if !w.registry.EncryptionBlocked(md) {
-		return nil
+	if w.registry != nil && w.registry.EncryptionBlocked(md) {
+		return status.Problem(status.EncryptionBlocked, "")
 	}
-	return status.Problem(status.EncryptionBlocked, "")
+	return w.checkEvidence(md)
 }
 
 // bootstrap creates generation 1 for a node without state. Start probes and saves it later.

@@ -185,3 +185,21 @@ func TestPromotionRunsOneDeepProbeOnFailure(t *testing.T) {
 		}
 	})
 }
+
+// Go compares two times by their monotonic readings only if both have one. A test cannot set the
+// wall clock, and the fake clock of synctest has no such reading.
+func TestActivationDeadlineUsesMonotonicClock(t *testing.T) {
+	b := newFakeTransit()
+	n := newNodeWithCount(t, b, statePath(t), 1)
+	defer n.stop()
+	if err := n.watcher.Start(t.Context(), 0, time.Second, nil); err != nil {
+		t.Fatal(err)
+	}
+	n.watcher.MarkServing(t.Context())
+	b.rotate()
+	n.watcher.runProbes(t.Context(), true, false)
+	// Round(0) removes only the monotonic reading.
+	if deadline := n.current.Load().Facts().PromotionAt; deadline == deadline.Round(0) {
+		t.Errorf("the activation deadline %v has no monotonic clock reading", deadline)
+	}
+}

@@ -63,8 +63,8 @@ type Options struct {
 	ClusterID func() string
 	// These fields correspond to the status section of the configuration.
 	ProbeInterval, DeepProbeInterval, MaxStaleness time.Duration
-	// DiscoveryTimeout is openbao.timeout. It applies separately to a discovery's lock wait and
-	// read.
+	// DiscoveryTimeout is openbao.timeout. It limits how long a caller waits for a discovery, and
+	// separately the discovery's lock wait and its read.
 	DiscoveryTimeout time.Duration
 	Logger           *slog.Logger
 	Observer         Observer
@@ -210,9 +210,10 @@ func (w *Watcher) hasRetryableFailure() bool {
 	return w.metadata.Reason != "" && w.metadata.Reason != status.EncryptionBlocked || w.deep.Reason != "" || w.persistence.Reason != ""
 }
 
-// requestEarlyProbe signals Run to probe soon if there is a retryable failure.
+// requestEarlyProbe signals Run to probe soon if there is a retryable failure or a deep probe is
+// needed.
 func (w *Watcher) requestEarlyProbe() {
-	if w.hasRetryableFailure() {
+	if w.hasRetryableFailure() || w.deepProbeNeeded {
 		select {
 		case w.probeSoon <- struct{}{}:
 		default:

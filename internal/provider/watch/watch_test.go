@@ -287,7 +287,7 @@ func TestStartSucceedsWhileEncryptionIsUnavailable(t *testing.T) {
 		checkRecovery func(n *node)
 	}{
 		{"encryption blocked during a rotation", func(n *node) {
-			n.bao.update(func(b *fakeTransit) { b.key.MinEncryption, b.deepErr = 2, newFault(fault.RequestRejected) })
+			n.bao.update(func(b *fakeTransit) { b.key.MinEncryption, b.deepErr = 2, newFault(fault.VersionBlocked) })
 		}, status.EncryptionBlocked, func(n *node) {
 			n.bao.update(func(b *fakeTransit) { b.deepErr = nil })
 			n.waitProbes(requiredObservations + int(activationDelay/probeInterval))

@@ -175,7 +175,7 @@ func checkRoundTrip(ctx context.Context, e *checkEnv) report.Check {
 		f.Reason = string(status.DeepProbeInvalid)
 	case fault.KeyUnverified:
 		f.Reason = reasonEndpointUnverified
-	case fault.RequestRejected:
+	case fault.RequestRejected, fault.VersionBlocked:
 		f.Reason = string(status.DeepProbeFailed)
 	}
 	return f
