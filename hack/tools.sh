@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # Extracts test tools from Debian packages into bin/tools: Prometheus and promtool for the alert
 # tests, unless both are in PATH, the container runtime and SSH for the test nodes, the databases for
-# test/e2e/kine, and a registry and skopeo for hack/release. Ansible comes from PyPI. The script
-# installs no system packages, does not require root, and prints nothing if the tools are present.
+# test/e2e/kine, a TPM emulator, and a registry and skopeo for hack/release. Ansible comes from PyPI.
+# The script installs no system packages, needs no root, and prints nothing if the tools are present.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 dir=bin/tools
@@ -75,6 +75,10 @@ fi
 if [ ! -d "$dir/registry" ]; then
 	update_package_lists || true
 	extract_with_libraries registry docker-registry skopeo
+fi
+if [ ! -d "$dir/swtpm" ]; then
+	update_package_lists || true
+	extract_with_libraries swtpm swtpm swtpm-libs
 fi
 if [ ! -d "$dir/ssh" ]; then
 	extract_packages "$work/ssh" openssh-{client,server,sftp-server} sudo libbsd0 libedit2 libnsl2 libwrap0

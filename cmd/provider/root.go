@@ -26,7 +26,7 @@ on a control-plane node, and provides commands to administer that node.`,
   # Run the provider
   bao-kms-provider serve`,
 	}
-	cli.AddGroup(root, "Setup and Diagnostic", a.newConfigCommand(), a.newPolicyCommand(),
+	cli.AddGroup(root, "Setup and Diagnostic", a.newConfigCommand(), a.newPolicyCommand(), a.newTPMRequestCommand(),
 		a.newDoctorCommand(), a.newProbeCommand(), a.newBenchmarkCommand())
 	cli.AddGroup(root, "Server", a.newServeCommand())
 	cli.AddGroup(root, "Key Rotation", a.newVerifyRotationCommand(), a.newRetireCommand(), a.newRestoreCommand())

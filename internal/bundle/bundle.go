@@ -39,6 +39,10 @@ const (
 	FinalFile = "encryption-config-final.yaml"
 )
 
+// TPMKeyPath is where `bao-kms-provider tpm-request` saves a node's TPM key. No provider reads this
+// file, so replacing it does not affect the credential in use.
+const TPMKeyPath = "/var/lib/openbao-kms/tpm-key.pem"
+
 // Role determines when a file is installed.
 type Role string
 

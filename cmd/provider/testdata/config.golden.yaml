@@ -35,6 +35,8 @@ auth:
     expectedIssuer: ""
     expectedAudience: ""
     expectedSubject: ""
+tpm:
+  device: /dev/tpmrm0
 transit:
   mountPath: transit/prod
   keyName: kms-workload-a

@@ -66,9 +66,9 @@ func (pair certFiles) authConfig() config.CertAuth {
 }
 
 func newCertLogin(conn *openbao.Conn, c config.CertAuth) *Cert {
-	return New(conn, config.Auth{Cert: &c}, nil).(*Cert)
+	return New(conn, config.Auth{Cert: &c}, nil, nil).(*Cert)
 }
 
 func newJWTLogin(conn *openbao.Conn, c config.JWTAuth) Login {
-	return New(conn, config.Auth{JWT: &c}, nil)
+	return New(conn, config.Auth{JWT: &c}, nil, nil)
 }

@@ -289,7 +289,7 @@ func FuzzClientCertificate(f *testing.F) {
 				assertValidationError(t, err)
 			}
 		}
-		signer, err := parseKey(fieldKey, key)
+		signer, err := parseKey(fieldKey, key, nil)
 		if err != nil {
 			assertValidationError(t, err)
 		} else if signer == nil || signer.Public() == nil {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/baokms/baokms/internal/provider/openbao"
+	"github.com/baokms/baokms/internal/provider/tpm"
 )
 
 const (
@@ -71,14 +72,14 @@ func (c *Cert) describeFiles() string {
 // readKey returns the private key from the key file or from the content of the combined file.
 func (c *Cert) readKey(certificates []byte) (crypto.Signer, error) {
 	if c.hasCombinedFile() {
-		return parseKey(fieldCert, certificates)
+		return parseKey(fieldCert, certificates, c.device)
 	}
 	content, err := c.files[1].readBytes(opCheckCert)
 	if err != nil {
 		return nil, err
 	}
 	defer clear(content)
-	return parseKey(fieldKey, content)
+	return parseKey(fieldKey, content, c.device)
 }
 
 // parseChain returns the DER certificates of a PEM file in order, and the parsed first certificate.
@@ -115,7 +116,7 @@ func parseChain(content []byte, withKey bool) (chain [][]byte, leaf *x509.Certif
 
 // parseKey returns the only private key in a PEM file. Certificates are allowed only in a combined
 // file.
-func parseKey(field string, content []byte) (key crypto.Signer, err error) {
+func parseKey(field string, content []byte, device *tpm.Device) (key crypto.Signer, err error) {
 	for n := 1; ; n++ {
 		var block *pem.Block
 		block, content = pem.Decode(content)
@@ -136,14 +137,14 @@ func parseKey(field string, content []byte) (key crypto.Signer, err error) {
 			return nil, newCertError(fmt.Sprintf("%s: unexpected PEM block %d after the key", field, n),
 				"leave only one private key in the file")
 		}
-		if key, err = parseKeyBlock(block); err != nil {
+		if key, err = parseKeyBlock(block, device); err != nil {
 			return nil, newCertError(fmt.Sprintf("%s: PEM block %d is not a supported private key", field, n),
-				"use an RSA, ECDSA or Ed25519 key in PKCS#8 format")
+				"use an RSA, ECDSA or Ed25519 key in PKCS#8 format, or a key from 'bao-kms-provider tpm-request'")
 		}
 	}
 }
 
-func parseKeyBlock(block *pem.Block) (crypto.Signer, error) {
+func parseKeyBlock(block *pem.Block, device *tpm.Device) (crypto.Signer, error) {
 	defer clear(block.Bytes)
 	var key any
 	var err error
@@ -154,6 +155,8 @@ func parseKeyBlock(block *pem.Block) (crypto.Signer, error) {
 		key, err = x509.ParsePKCS1PrivateKey(block.Bytes)
 	case "EC PRIVATE KEY":
 		key, err = x509.ParseECPrivateKey(block.Bytes)
+	case tpm.PEMType:
+		key, err = device.ParseKey(block.Bytes)
 	default:
 		err = fmt.Errorf("unsupported PEM block type")
 	}
@@ -166,6 +169,8 @@ func parseKeyBlock(block *pem.Block) (crypto.Signer, error) {
 	case *ecdsa.PrivateKey:
 		return key, nil
 	case ed25519.PrivateKey:
+		return key, nil
+	case *tpm.Key:
 		return key, nil
 	}
 	return nil, fmt.Errorf("unsupported key type")

@@ -11,6 +11,7 @@ import (
 	"github.com/baokms/baokms/internal/provider/config"
 	"github.com/baokms/baokms/internal/provider/fault"
 	"github.com/baokms/baokms/internal/provider/openbao"
+	"github.com/baokms/baokms/internal/provider/tpm"
 )
 
 // maxTTLSeconds caps a token's TTL at ten years so that it cannot overflow a time.Duration.
@@ -57,14 +58,14 @@ type Login interface {
 }
 
 // New returns the Login for the configured auth method, without reading any files. conn must use
-// HTTPS for certificate auth, and may be nil if only Check is called. log, if not nil, receives the
-// auth.certificate event.
-func New(conn *openbao.Conn, c config.Auth, log *slog.Logger) Login {
+// HTTPS for certificate auth, and device signs for a key file of package tpm. Both may be nil if only
+// Check is called. log, if not nil, receives the auth.certificate event.
+func New(conn *openbao.Conn, c config.Auth, device *tpm.Device, log *slog.Logger) Login {
 	switch list := Files(c); {
 	case c.AppRole != nil:
 		return &appRoleLogin{conn: conn, config: c.AppRole, files: list}
 	case c.Cert != nil:
-		return &Cert{conn: conn, config: c.Cert, files: list, log: log}
+		return &Cert{conn: conn, config: c.Cert, files: list, device: device, log: log}
 	default:
 		return &jwtLogin{conn: conn, config: c.JWT, files: list, issuer: newIssuerFailover(c.JWT)}
 	}

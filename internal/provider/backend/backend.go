@@ -12,6 +12,7 @@ import (
 	"github.com/baokms/baokms/internal/provider/auth"
 	"github.com/baokms/baokms/internal/provider/config"
 	"github.com/baokms/baokms/internal/provider/openbao"
+	"github.com/baokms/baokms/internal/provider/tpm"
 	"github.com/baokms/baokms/internal/provider/transit"
 )
 
@@ -55,7 +56,7 @@ func Open(c *config.Config, o Options) (*Backend, error) {
 	if err != nil {
 		return nil, err
 	}
-	b := &Backend{Conn: conn, Login: auth.New(conn, c.Auth, o.Logger)}
+	b := &Backend{Conn: conn, Login: auth.New(conn, c.Auth, tpm.NewDevice(c.TPM.Device), o.Logger)}
 	b.Session = auth.NewSession(auth.Options{
 		Login:            b.Login,
 		Window:           time.Duration(c.Auth.LoginBeforeExpiry),

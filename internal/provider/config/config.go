@@ -34,6 +34,7 @@ type Config struct {
 	Server        Server    `json:"server"`
 	OpenBao       OpenBao   `json:"openbao"`
 	Auth          Auth      `json:"auth"`
+	TPM           TPM       `json:"tpm"`
 	Transit       Transit   `json:"transit"`
 	State         State     `json:"state"`
 	Bootstrap     Bootstrap `json:"bootstrap"`
@@ -120,6 +121,11 @@ type AppRoleAuth struct {
 	MountPath    string `json:"mountPath"`
 	RoleID       string `json:"roleId"`
 	SecretIDFile string `json:"secretIdFile"`
+}
+
+// TPM configures the TPM that signs for every key file in the TSS2 PRIVATE KEY format.
+type TPM struct {
+	Device string `json:"device"`
 }
 
 // Transit identifies the Transit key.

@@ -22,6 +22,7 @@ func Default() *Config {
 			LoginBeforeExpiry:     Duration(5 * time.Minute),
 			TokenRenewalIncrement: Duration(time.Hour),
 		},
+		TPM:   TPM{Device: "/dev/tpmrm0"},
 		State: State{Mode: OnDisk, Path: "/var/lib/openbao-kms/state/key-registry.json"},
 		Bootstrap: Bootstrap{
 			GraceTimeout:  Duration(time.Minute),

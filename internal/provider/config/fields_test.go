@@ -155,6 +155,8 @@ var fieldCases = []fieldCase{
 	requiredField("auth.approle.roleId", validIdentities, invalidIdentities),
 	requiredField("auth.approle.secretIdFile", validPaths, invalidPaths),
 
+	{"tpm.device", "/dev/tpmrm0", validPaths, invalidPaths},
+
 	requiredField("transit.mountPath", map[string]string{`transit`: "transit", `team/transit`: "team/transit", `authority`: "authority"},
 		[]string{`""`, `/t`, `t/`, `a//b`, `a/../b`, `..`, `a/+`, `"a*"`, `auth/t`, `sys`, `identity/a`, `cubbyhole`}),
 	{"transit.mountAccessor", "", map[string]string{`""`: "", `transit_1a2b3c4d`: "transit_1a2b3c4d"}, []string{`transit`, `kv_1a2b3c4d`}},

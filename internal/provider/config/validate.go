@@ -71,6 +71,7 @@ func (r *report) validate(c *Config, o options) {
 	r.validateDuration("openbao.timeout", b.Timeout, minDuration, day)
 
 	r.validateAuth(c.Auth)
+	r.validateRequired("tpm.device", c.TPM.Device, filePath)
 
 	t := c.Transit
 	r.validateRequired("transit.mountPath", t.MountPath, transitMount)

@@ -55,6 +55,7 @@ func TestCauseClassesAndCodes(t *testing.T) {
 		BreakerOpen:         {"openbao_unavailable", codes.Unavailable},
 		ResponseOverLimit:   {"protocol_limit", codes.Internal},
 		KeyChanged:          {"status_stale", codes.Unavailable},
+		TPMFailed:           {"tpm_failed", codes.Unavailable},
 		Panicked:            {"panic", codes.Internal},
 		Canceled:            {"canceled", codes.Canceled},
 		DeadlineExceeded:    {"timeout", codes.DeadlineExceeded},

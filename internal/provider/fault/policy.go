@@ -16,6 +16,7 @@ const (
 	ClassOpenBaoSealed      Class = "openbao_sealed"
 	ClassOpenBaoRateLimited Class = "openbao_rate_limited"
 	ClassAuthFailed         Class = "auth_failed"
+	ClassTPMFailed          Class = "tpm_failed"
 	ClassKeyMissing         Class = "transit_key_missing"
 	ClassPolicyDenied       Class = "transit_policy_denied"
 	ClassKeyIDUnknown       Class = "key_id_unknown"
@@ -77,6 +78,7 @@ const (
 	// Failures inside the provider.
 	ResponseOverLimit // the Transit response exceeds the KMS v2 limits
 	KeyChanged        // a promotion happened during Encrypt, so the response was discarded
+	TPMFailed         // the TPM did not sign with the client key
 	Panicked
 	// Errors from the caller's context.
 	Canceled
@@ -138,6 +140,7 @@ var policy = [causeCount]policyEntry{
 
 	ResponseOverLimit: {ClassProtocolLimit, codes.Internal, "the OpenBao response exceeds the KMS v2 limits"},
 	KeyChanged:        {ClassStatusStale, codes.Unavailable, "the active key changed during the request; retry the request"},
+	TPMFailed:         {ClassTPMFailed, codes.Unavailable, "the TPM that holds the client key cannot be used"},
 	Panicked:          {ClassPanic, codes.Internal, "internal KMS provider error"},
 
 	Canceled:         {ClassCanceled, codes.Canceled, "the caller canceled the request"},

@@ -42,7 +42,7 @@ var codeNames = func() map[string]bool {
 var authClasses = []fault.Class{
 	fault.ClassOpenBaoUnavailable, fault.ClassOpenBaoTLS, fault.ClassOpenBaoDNS, fault.ClassOpenBaoConnection,
 	fault.ClassOpenBaoSealed, fault.ClassOpenBaoRateLimited, fault.ClassAuthFailed, fault.ClassPolicyDenied,
-	fault.ClassTimeout, fault.ClassCanceled, fault.ClassPanic, fault.ClassUnknown,
+	fault.ClassTPMFailed, fault.ClassTimeout, fault.ClassCanceled, fault.ClassPanic, fault.ClassUnknown,
 }
 
 // authMethods holds the supported OpenBao auth methods.

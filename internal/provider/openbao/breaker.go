@@ -107,6 +107,8 @@ func (c *Conn) breakerOutcome(info callInfo, err error) error {
 	switch fault.CauseOf(err) {
 	case fault.TLSFailed, fault.DNSFailed, fault.ConnectionFailed, fault.TimedOut:
 		return errUnreachable
+	case fault.TPMFailed:
+		return errInconclusive
 	case fault.DeadlineExceeded:
 		return c.deadlineOutcome(info)
 	case fault.Canceled:

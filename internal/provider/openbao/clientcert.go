@@ -36,7 +36,7 @@ func (c *Conn) newClientCertTransport(info callInfo, t *target, certificate Clie
 	p := &clientCertTrace{}
 	transport := c.dialer.newTarget(t.host, t.address).transport.(*http.Transport)
 	transport.DisableKeepAlives = true
-	transport.DialTLSContext = p.wrapDial(c.dialer.dialTLS(t.host, t.address,
+	transport.DialTLSContext = p.wrapDial(info.callerCtx, c.dialer.dialTLS(t.host, t.address,
 		func(base *tls.Config) *tls.Config { return p.configureTLS(base, certificate) }))
 	return transport, p, nil
 }
@@ -60,8 +60,15 @@ func (p *clientCertTrace) configureTLS(base *tls.Config, certificate ClientCerti
 	return config
 }
 
-func (p *clientCertTrace) wrapDial(dial dialFunc) dialFunc {
+// wrapDial records the result of dial. It also applies the request's deadline, which net/http
+// removes, because no later request can use the connection.
+func (p *clientCertTrace) wrapDial(requestCtx context.Context, dial dialFunc) dialFunc {
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
+		if deadline, ok := requestCtx.Deadline(); ok {
+			var cancel context.CancelFunc
+			ctx, cancel = context.WithDeadline(ctx, deadline)
+			defer cancel()
+		}
 		conn, err := dial(ctx, network, address)
 		if err != nil {
 			p.dialErr.Store(&err)

@@ -39,6 +39,9 @@ func (info callInfo) transportFailure(err error) *fault.Error {
 	if ctxErr := contextError(info.callerCtx); ctxErr != nil {
 		return info.wrapContextError(ctxErr)
 	}
+	if f, ok := errors.AsType[*fault.Error](err); ok && f.Cause == fault.TPMFailed {
+		return fault.New(f.Cause, info.op.Description(), f.Detail, f.NextStep)
+	}
 	cause, detail, nextStep := info.classifyTransport(err)
 	return fault.New(cause, info.op.Description(), detail, nextStep)
 }

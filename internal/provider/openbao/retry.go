@@ -38,6 +38,9 @@ func classifyAttempt(op Operation, err error) verdict {
 	switch cause := fault.CauseOf(err); {
 	case err == nil:
 		return verdict{final: true}
+	case cause == fault.TPMFailed:
+		// The handshake with any other address needs the same TPM.
+		return verdict{final: true}
 	case op == Encrypt && errors.Is(err, ErrBelowMinimum):
 		// A server that still accepts the version has missed the change of the minimum.
 		return verdict{final: true}

@@ -113,9 +113,13 @@ func (d *dialer) dialTLS(host string, address netip.AddrPort, configure func(*tl
 		if configure != nil {
 			config = configure(config)
 		}
-		conn := tls.Client(raw, config)
+		signer := &handshakeSigner{ctx: ctx}
+		conn := tls.Client(raw, signer.configureTLS(config))
 		if err := conn.HandshakeContext(ctx); err != nil {
 			raw.Close()
+			if signer.err != nil {
+				return nil, signer.err
+			}
 			return nil, &handshakeError{err: err, reloadErr: reloadErr, hasServerName: d.serverName != ""}
 		}
 		return &alertConn{Conn: conn}, nil

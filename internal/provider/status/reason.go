@@ -35,6 +35,7 @@ const (
 	DeepProbeInvalid   Reason = "deep_probe_invalid"
 	CircuitBreakerOpen Reason = "circuit_breaker_open"
 	AuthFailed         Reason = "auth_failed"
+	TPMFailed          Reason = "tpm_failed"
 	ProbeFailed        Reason = "probe_failed"
 )
 
@@ -134,6 +135,10 @@ var reasonMessages = map[Reason]struct{ summary, nextStep string }{
 	AuthFailed: {
 		summary:  "the provider could not log in to OpenBao, or its token was rejected",
 		nextStep: "check the credentials and the auth role; see auth.login in the provider log",
+	},
+	TPMFailed: {
+		summary:  "the TPM that holds the client key cannot be used",
+		nextStep: "check the TPM and the provider's access to tpm.device; " + seeProbeLog,
 	},
 	ProbeFailed: {
 		summary:  "a probe failed with an internal error",

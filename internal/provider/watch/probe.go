@@ -277,6 +277,8 @@ func requestFailureReason(err error, fallback status.Reason) status.Reason {
 	switch fault.CauseOf(err) {
 	case fault.LoginRejected, fault.Unauthenticated, fault.RetryRejected, fault.RecoveryDelayed:
 		return status.AuthFailed
+	case fault.TPMFailed:
+		return status.TPMFailed
 	case fault.KeyUnverified:
 		return status.IdentityDrift
 	case fault.KeyUnsupported:

@@ -26,7 +26,7 @@ func checkAuthMaterial(_ context.Context, e *checkEnv) report.Check {
 			return diagnoseFileError(reasonCredential, f.Field, f.Path, err)
 		}
 	}
-	credential, err := auth.New(nil, e.config.Auth, nil).Check()
+	credential, err := auth.New(nil, e.config.Auth, nil, nil).Check()
 	if err != nil {
 		return e.diagnoseCredentialError(err)
 	}

@@ -42,7 +42,7 @@ func TestCredentialExpiry(t *testing.T) {
 func TestCredentialPathIsRedacted(t *testing.T) {
 	e := newJWTEnv()
 	e.config.Auth.JWT.JWTFile = "/secret/place/jwt"
-	_, err := auth.New(nil, e.config.Auth, nil).Check()
+	_, err := auth.New(nil, e.config.Auth, nil, nil).Check()
 	if err == nil || !strings.Contains(err.Error(), "/secret/place/jwt") {
 		t.Fatalf("Check() = %v, want an error with the path", err)
 	}
