@@ -16,6 +16,8 @@ openbao:
   address: https://bao.example.org:8200
   caCertFile: /etc/openbao-kms/ca.pem
   tlsServerName: bao.example.org
+  clientCertFile: ""
+  clientKeyFile: ""
   instanceId: bao-prod-a
   namespace: ""
   timeout: 2s

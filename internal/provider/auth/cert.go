@@ -10,15 +10,13 @@ import (
 
 	"github.com/baokms/baokms/internal/provider/config"
 	"github.com/baokms/baokms/internal/provider/openbao"
-	"github.com/baokms/baokms/internal/provider/tpm"
 )
 
 // Cert implements Login for the TLS certificate auth method.
 type Cert struct {
+	keyPair
 	conn   *openbao.Conn
 	config *config.CertAuth
-	files  []File
-	device *tpm.Device
 	// log, if not nil, receives the auth.certificate event.
 	log *slog.Logger
 	// notAfter is the expiry of the most recently used certificate, or nil.

@@ -24,6 +24,9 @@ import (
 	"github.com/baokms/baokms/internal/testutil/certtest"
 )
 
+// separateFiles validates content as if it came from a certificate file and a key file.
+var separateFiles = newKeyPair(fieldCert, "/client.crt", fieldKey, "/client.key", nil)
+
 func TestCertificateValidityPeriod(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
 	day := 24 * time.Hour
@@ -40,7 +43,7 @@ func TestCertificateValidityPeriod(t *testing.T) {
 		cert := &x509.Certificate{
 			NotBefore: now.Add(c.notBefore), NotAfter: now.Add(c.notAfter), ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
 		}
-		err := new(Cert).checkCertificate(cert, now)
+		err := separateFiles.checkCertificate(cert, now)
 		if c.valid {
 			if err != nil {
 				t.Errorf("%s: unexpected error: %v", name, err)
@@ -97,7 +100,7 @@ func TestCertificateUsage(t *testing.T) {
 			NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour),
 			ExtKeyUsage: c.usage, UnknownExtKeyUsage: c.unknown,
 		}
-		err := new(Cert).checkCertificate(cert, time.Now())
+		err := separateFiles.checkCertificate(cert, time.Now())
 		if c.ok && err != nil {
 			t.Errorf("%s: unexpected error: %v", name, err)
 		} else if !c.ok {
@@ -278,18 +281,18 @@ func FuzzClientCertificate(f *testing.F) {
 	f.Add([]byte{}, []byte{})
 	now := time.Now()
 	f.Fuzz(func(t *testing.T, certs, key []byte) {
-		chain, leaf, err := parseChain(certs, false)
+		chain, leaf, err := separateFiles.parseChain(certs)
 		switch {
 		case err != nil:
 			assertValidationError(t, err)
 		case leaf == nil || len(chain) == 0 || !bytes.Equal(chain[0], leaf.Raw):
 			t.Errorf("chain of %d certificates does not start with the leaf", len(chain))
 		default:
-			if err := new(Cert).checkCertificate(leaf, now); err != nil {
+			if err := separateFiles.checkCertificate(leaf, now); err != nil {
 				assertValidationError(t, err)
 			}
 		}
-		signer, err := parseKey(fieldKey, key, nil)
+		signer, err := separateFiles.parseKey(fieldKey, key)
 		if err != nil {
 			assertValidationError(t, err)
 		} else if signer == nil || signer.Public() == nil {

@@ -22,17 +22,27 @@ const (
 	fieldMinRemainingTTL = "auth.cert.minRemainingTtl"
 )
 
+// keyPair locates a client certificate and its private key.
+type keyPair struct {
+	// certField and keyField are the configuration fields of the two paths.
+	certField, keyField string
+	// files holds the certificate file and, unless it also contains the key, the key file.
+	files []File
+	// device signs if the key is in a TPM. It may be nil if the key is only validated.
+	device *tpm.Device
+}
+
 // loadCertificate reads the certificate and key, validates them at time now
 // (docs/design/openbao.md) and returns them with a description. Errors name the field or file and
 // the remedy.
-func (c *Cert) loadCertificate(now time.Time) (openbao.ClientCertificate, Credential, error) {
+func (c keyPair) loadCertificate(now time.Time) (openbao.ClientCertificate, Credential, error) {
 	var none openbao.ClientCertificate
 	certificates, err := c.files[0].readBytes(opCheckCert)
 	if err != nil {
 		return none, Credential{}, err
 	}
 	defer clear(certificates)
-	chain, leaf, err := parseChain(certificates, c.hasCombinedFile())
+	chain, leaf, err := c.parseChain(certificates)
 	if err != nil {
 		return none, Credential{}, err
 	}
@@ -44,7 +54,7 @@ func (c *Cert) loadCertificate(now time.Time) (openbao.ClientCertificate, Creden
 		return none, Credential{}, err
 	}
 	if public, ok := key.Public().(interface{ Equal(crypto.PublicKey) bool }); !ok || !public.Equal(leaf.PublicKey) {
-		return none, Credential{}, newCertError(c.describeKey()+" does not match the first certificate in "+fieldCert,
+		return none, Credential{}, newCertError(c.describeKey()+" does not match the first certificate in "+c.certField,
 			"replace both together, and put the leaf certificate first")
 	}
 	return openbao.NewClientCertificate(chain, key), Credential{Expiry: leaf.NotAfter, CommonName: leaf.Subject.CommonName}, nil
@@ -52,60 +62,60 @@ func (c *Cert) loadCertificate(now time.Time) (openbao.ClientCertificate, Creden
 
 // hasCombinedFile reports whether the certificate and key share one file. That file is read only
 // once per request, so the pair stays consistent during rotation.
-func (c *Cert) hasCombinedFile() bool { return len(c.files) == 1 }
+func (c keyPair) hasCombinedFile() bool { return len(c.files) == 1 }
 
 // describeKey returns the location of the private key for use in messages.
-func (c *Cert) describeKey() string {
+func (c keyPair) describeKey() string {
 	if c.hasCombinedFile() {
-		return "the key in " + fieldCert
+		return "the key in " + c.certField
 	}
-	return fieldKey
+	return c.keyField
 }
 
-func (c *Cert) describeFiles() string {
+func (c keyPair) describeFiles() string {
 	if c.hasCombinedFile() {
-		return "the file in " + fieldCert
+		return "the file in " + c.certField
 	}
-	return "the files in " + fieldCert + " and " + fieldKey
+	return "the files in " + c.certField + " and " + c.keyField
 }
 
 // readKey returns the private key from the key file or from the content of the combined file.
-func (c *Cert) readKey(certificates []byte) (crypto.Signer, error) {
+func (c keyPair) readKey(certificates []byte) (crypto.Signer, error) {
 	if c.hasCombinedFile() {
-		return parseKey(fieldCert, certificates, c.device)
+		return c.parseKey(c.certField, certificates)
 	}
 	content, err := c.files[1].readBytes(opCheckCert)
 	if err != nil {
 		return nil, err
 	}
 	defer clear(content)
-	return parseKey(fieldKey, content, c.device)
+	return c.parseKey(c.keyField, content)
 }
 
 // parseChain returns the DER certificates of a PEM file in order, and the parsed first certificate.
-// Other block types are skipped if withKey is true and rejected otherwise.
-func parseChain(content []byte, withKey bool) (chain [][]byte, leaf *x509.Certificate, err error) {
+// Other block types are skipped in a combined file and rejected otherwise.
+func (c keyPair) parseChain(content []byte) (chain [][]byte, leaf *x509.Certificate, err error) {
 	for n := 1; ; n++ {
 		var block *pem.Block
 		block, content = pem.Decode(content)
 		switch {
 		case block == nil && hasMalformedBlock(content):
-			return nil, nil, newCertError(fmt.Sprintf("%s: PEM block %d is malformed", fieldCert, n), "write the file again")
+			return nil, nil, newCertError(fmt.Sprintf("%s: PEM block %d is malformed", c.certField, n), "write the file again")
 		case block == nil && leaf == nil:
-			return nil, nil, newCertError(fieldCert+": no certificate found", "provide the client certificate in PEM format")
+			return nil, nil, newCertError(c.certField+": no certificate found", "provide the client certificate in PEM format")
 		case block == nil:
 			return chain, leaf, nil
 		case block.Type != "CERTIFICATE":
 			clear(block.Bytes) // may be a private key
-			if withKey {
+			if c.hasCombinedFile() {
 				continue
 			}
-			return nil, nil, newCertError(fmt.Sprintf("%s: PEM block %d is not a certificate", fieldCert, n),
-				"remove the block, or unset "+fieldKey+" if this file also contains the key")
+			return nil, nil, newCertError(fmt.Sprintf("%s: PEM block %d is not a certificate", c.certField, n),
+				"remove the block, or unset "+c.keyField+" if this file also contains the key")
 		}
 		certificate, err := x509.ParseCertificate(block.Bytes)
 		if err != nil {
-			return nil, nil, newCertError(fmt.Sprintf("%s: the certificate in PEM block %d cannot be parsed", fieldCert, n), "replace it")
+			return nil, nil, newCertError(fmt.Sprintf("%s: the certificate in PEM block %d cannot be parsed", c.certField, n), "replace it")
 		}
 		if leaf == nil {
 			leaf = certificate
@@ -116,7 +126,7 @@ func parseChain(content []byte, withKey bool) (chain [][]byte, leaf *x509.Certif
 
 // parseKey returns the only private key in a PEM file. Certificates are allowed only in a combined
 // file.
-func parseKey(field string, content []byte, device *tpm.Device) (key crypto.Signer, err error) {
+func (c keyPair) parseKey(field string, content []byte) (key crypto.Signer, err error) {
 	for n := 1; ; n++ {
 		var block *pem.Block
 		block, content = pem.Decode(content)
@@ -128,7 +138,7 @@ func parseKey(field string, content []byte, device *tpm.Device) (key crypto.Sign
 		case block == nil:
 			return key, nil
 		case block.Type == "EC PARAMETERS", // OpenSSL writes this block before the key
-			block.Type == "CERTIFICATE" && field == fieldCert:
+			block.Type == "CERTIFICATE" && field == c.certField:
 			continue
 		case block.Type == "ENCRYPTED PRIVATE KEY" || block.Headers["DEK-Info"] != "":
 			return nil, newCertError(field+": the key is encrypted", "store it without a passphrase, readable only by the provider")
@@ -137,7 +147,7 @@ func parseKey(field string, content []byte, device *tpm.Device) (key crypto.Sign
 			return nil, newCertError(fmt.Sprintf("%s: unexpected PEM block %d after the key", field, n),
 				"leave only one private key in the file")
 		}
-		if key, err = parseKeyBlock(block, device); err != nil {
+		if key, err = parseKeyBlock(block, c.device); err != nil {
 			return nil, newCertError(fmt.Sprintf("%s: PEM block %d is not a supported private key", field, n),
 				"use an RSA, ECDSA or Ed25519 key in PKCS#8 format, or a key from 'bao-kms-provider tpm-request'")
 		}
@@ -181,14 +191,14 @@ func hasMalformedBlock(rest []byte) bool { return bytes.Contains(rest, []byte("-
 
 // checkCertificate validates the validity period and the extended key usage. A certificate without
 // extended key usages is valid for any purpose (RFC 5280), and OpenBao accepts it.
-func (c *Cert) checkCertificate(cert *x509.Certificate, now time.Time) error {
+func (c keyPair) checkCertificate(cert *x509.Certificate, now time.Time) error {
 	switch {
 	case now.Before(cert.NotBefore):
-		return newCertError(fieldCert+": the certificate is not valid yet", "correct this host's clock, or issue a new certificate")
+		return newCertError(c.certField+": the certificate is not valid yet", "correct this host's clock, or issue a new certificate")
 	case now.After(cert.NotAfter):
-		return newCertError(fieldCert+": the certificate has expired", "replace "+c.describeFiles()+", or correct this host's clock")
+		return newCertError(c.certField+": the certificate has expired", "replace "+c.describeFiles()+", or correct this host's clock")
 	case !allowsClientAuth(cert):
-		return newCertError(fieldCert+": the certificate's extended key usage does not allow client authentication",
+		return newCertError(c.certField+": the certificate's extended key usage does not allow client authentication",
 			"issue a certificate with clientAuth")
 	}
 	return nil

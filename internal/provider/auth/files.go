@@ -8,6 +8,7 @@ import (
 	"github.com/baokms/baokms/internal/provider/fault"
 	"github.com/baokms/baokms/internal/provider/files"
 	"github.com/baokms/baokms/internal/provider/problem"
+	"github.com/baokms/baokms/internal/provider/tpm"
 )
 
 // Configuration fields that hold file paths.
@@ -18,6 +19,8 @@ const (
 	fieldCert         = "auth.cert.certificateFile"
 	fieldKey          = "auth.cert.keyFile"
 	fieldSecretID     = "auth.approle.secretIdFile"
+	fieldListenerCert = "openbao.clientCertFile"
+	fieldListenerKey  = "openbao.clientKeyFile"
 )
 
 // File size limits. The certificate limit allows a chain of a dozen certificates.
@@ -26,7 +29,7 @@ const (
 	maxCertificateBytes = 256 << 10
 )
 
-// File is a credential or CA file that is read again for every login.
+// File is a credential or CA file that is read again for every use.
 type File struct {
 	// Field is the configuration field that specifies Path.
 	Field, Path string
@@ -36,34 +39,54 @@ type File struct {
 // Files returns the files of the configured auth method. The first is the secret, JWT or
 // certificate. The second, if present, is the private key or the token endpoint's CA bundle.
 func Files(c config.Auth) []File {
-	file := func(field, path string, forbid fs.FileMode, maxSize int64, missing string) File {
-		rule := files.Rule{Description: "the file in " + field, Forbid: forbid, MaxSize: maxSize, MissingRemedy: missing + ", or correct the field"}
-		return File{field, path, rule}
-	}
 	switch {
 	case c.AppRole != nil:
-		return []File{file(fieldSecretID, c.AppRole.SecretIDFile, files.Private, maxCredentialBytes,
+		return []File{newFile(fieldSecretID, c.AppRole.SecretIDFile, files.Private, maxCredentialBytes,
 			"write this node's secret ID to that path with mode 0640")}
 	case c.Cert != nil:
-		const missing = "write this node's PEM client certificate to that path"
-		if c.Cert.KeyFile == "" || c.Cert.KeyFile == c.Cert.CertificateFile {
-			return []File{file(fieldCert, c.Cert.CertificateFile, files.Private, maxCertificateBytes, missing)}
-		}
-		return []File{
-			file(fieldCert, c.Cert.CertificateFile, files.PublicReadOnly, maxCertificateBytes, missing),
-			file(fieldKey, c.Cert.KeyFile, files.Private, maxCredentialBytes,
-				"write this node's PEM private key to that path with mode 0640"),
-		}
+		return newLoginPair(c.Cert, nil).files
 	case c.JWT.OAuth2 == nil:
-		return []File{file(fieldJWT, c.JWT.JWTFile, files.Private, maxCredentialBytes, "write this node's JWT to that path with mode 0640")}
+		return []File{newFile(fieldJWT, c.JWT.JWTFile, files.Private, maxCredentialBytes, "write this node's JWT to that path with mode 0640")}
 	}
-	list := []File{file(fieldClientSecret, c.JWT.OAuth2.ClientSecretFile, files.Private, maxCredentialBytes,
+	list := []File{newFile(fieldClientSecret, c.JWT.OAuth2.ClientSecretFile, files.Private, maxCredentialBytes,
 		"write this node's OAuth 2.0 client secret to that path with mode 0640")}
 	if path := c.JWT.OAuth2.CACertFile; path != "" {
-		list = append(list, file(fieldTokenCA, path, files.PublicReadOnly, maxCertificateBytes,
+		list = append(list, newFile(fieldTokenCA, path, files.PublicReadOnly, maxCertificateBytes,
 			"write the PEM certificate of the token endpoint's CA to that path"))
 	}
 	return list
+}
+
+// AllFiles returns the result of Files, followed by the files of the listener's client certificate.
+func AllFiles(c *config.Config) []File {
+	if c.OpenBao.ClientCertFile == "" {
+		return Files(c.Auth)
+	}
+	return append(Files(c.Auth), newListenerPair(c.OpenBao, nil).files...)
+}
+
+func newFile(field, path string, forbid fs.FileMode, maxSize int64, missing string) File {
+	rule := files.Rule{Description: "the file in " + field, Forbid: forbid, MaxSize: maxSize, MissingRemedy: missing + ", or correct the field"}
+	return File{field, path, rule}
+}
+
+func newLoginPair(c *config.CertAuth, device *tpm.Device) keyPair {
+	return newKeyPair(fieldCert, c.CertificateFile, fieldKey, c.KeyFile, device)
+}
+
+func newListenerPair(c config.OpenBao, device *tpm.Device) keyPair {
+	return newKeyPair(fieldListenerCert, c.ClientCertFile, fieldListenerKey, c.ClientKeyFile, device)
+}
+
+func newKeyPair(certField, certPath, keyField, keyPath string, device *tpm.Device) keyPair {
+	const missing = "write this node's PEM client certificate to that path"
+	if keyPath == "" || keyPath == certPath {
+		return keyPair{certField, keyField, []File{newFile(certField, certPath, files.Private, maxCertificateBytes, missing)}, device}
+	}
+	return keyPair{certField, keyField, []File{
+		newFile(certField, certPath, files.PublicReadOnly, maxCertificateBytes, missing),
+		newFile(keyField, keyPath, files.Private, maxCredentialBytes, "write this node's PEM private key to that path with mode 0640"),
+	}, device}
 }
 
 // Check verifies that the file can be read safely, and discards its content. It returns the error

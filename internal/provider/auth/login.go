@@ -65,7 +65,7 @@ func New(conn *openbao.Conn, c config.Auth, device *tpm.Device, log *slog.Logger
 	case c.AppRole != nil:
 		return &appRoleLogin{conn: conn, config: c.AppRole, files: list}
 	case c.Cert != nil:
-		return &Cert{conn: conn, config: c.Cert, files: list, device: device, log: log}
+		return &Cert{conn: conn, config: c.Cert, keyPair: newLoginPair(c.Cert, device), log: log}
 	default:
 		return &jwtLogin{conn: conn, config: c.JWT, files: list, issuer: newIssuerFailover(c.JWT)}
 	}

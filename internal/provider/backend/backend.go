@@ -42,7 +42,7 @@ type Backend struct {
 // Open creates a Backend. It reads the CA file, but does not read credentials or contact OpenBao.
 // Errors name the invalid configuration field. The caller must close the Backend.
 func Open(c *config.Config, o Options) (*Backend, error) {
-	conn, err := openbao.New(openbao.Options{
+	options := openbao.Options{
 		Addresses:     c.OpenBao.Address,
 		CAFile:        c.OpenBao.CACertFile,
 		ServerName:    c.OpenBao.TLSServerName,
@@ -52,11 +52,16 @@ func Open(c *config.Config, o Options) (*Backend, error) {
 		MaxConns:      c.Server.MaxConcurrentEncrypt + c.Server.MaxConcurrentDecrypt + probeConns,
 		RequestIDs:    o.RequestIDs,
 		Observer:      o.Requests,
-	})
+	}
+	device := tpm.NewDevice(c.TPM.Device)
+	if certificate := auth.NewListenerCertificate(c.OpenBao, device, o.Logger); certificate != nil {
+		options.ClientCertificate = certificate.Load
+	}
+	conn, err := openbao.New(options)
 	if err != nil {
 		return nil, err
 	}
-	b := &Backend{Conn: conn, Login: auth.New(conn, c.Auth, tpm.NewDevice(c.TPM.Device), o.Logger)}
+	b := &Backend{Conn: conn, Login: auth.New(conn, c.Auth, device, o.Logger)}
 	b.Session = auth.NewSession(auth.Options{
 		Login:            b.Login,
 		Window:           time.Duration(c.Auth.LoginBeforeExpiry),

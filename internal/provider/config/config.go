@@ -61,12 +61,14 @@ type Server struct {
 
 // OpenBao configures the connection to OpenBao.
 type OpenBao struct {
-	Address       StringList `json:"address"`
-	CACertFile    string     `json:"caCertFile"`
-	TLSServerName string     `json:"tlsServerName"`
-	InstanceID    string     `json:"instanceId"`
-	Namespace     string     `json:"namespace"`
-	Timeout       Duration   `json:"timeout"`
+	Address        StringList `json:"address"`
+	CACertFile     string     `json:"caCertFile"`
+	TLSServerName  string     `json:"tlsServerName"`
+	ClientCertFile string     `json:"clientCertFile"`
+	ClientKeyFile  string     `json:"clientKeyFile"`
+	InstanceID     string     `json:"instanceId"`
+	Namespace      string     `json:"namespace"`
+	Timeout        Duration   `json:"timeout"`
 }
 
 // Auth configures authentication to OpenBao. Only the section selected by Method is non-nil.

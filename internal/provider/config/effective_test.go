@@ -13,7 +13,7 @@ var allFieldEdits = []string{
 	`server.metricsAddress=""`,
 	`server.healthAddress="[::1]:9"`, "server.reportSocketPath=/run/b/report.sock", "server.reportSocketGroup=1001",
 	"server.maxConcurrentStatus=1", "server.maxConcurrentEncrypt=1024", "server.maxConcurrentDecrypt=2",
-	"openbao.namespace=team/project", "openbao.timeout=1500ms",
+	"openbao.namespace=team/project", "openbao.timeout=1500ms", "openbao.clientCertFile=/c/tls.crt", "openbao.clientKeyFile=/c/tls.key",
 	"auth.loginBeforeTokenExpiry=90s", "auth.tokenRenewalIncrement=90m", "auth.loginTimeout=10s",
 	"auth.jwt.minRemainingTtl=0s", "auth.jwt.clockSkewLeeway=1s", `auth.jwt.expectedIssuer="https://issuer"`,
 	`auth.jwt.expectedAudience="yes"`, `auth.jwt.expectedSubject="12"`,

@@ -112,6 +112,8 @@ var fieldCases = []fieldCase{
 	{"openbao.tlsServerName", "",
 		map[string]string{`""`: "", `bao`: "bao", `bao.example.org`: "bao.example.org", `10.0.0.1`: "10.0.0.1", `"::1"`: "::1"},
 		[]string{`"bao:8200"`, `https://bao`, `"*.example.org"`, `a..b`, `"fe80::1%e"`, `1`}},
+	{"openbao.clientCertFile", "", withEntries(validPaths, `""`, ""), []string{`a`, `/a/`, ``}},
+	{"openbao.clientKeyFile", "", withEntries(validPaths, `""`, ""), []string{`a`, `/a/`, ``}},
 	requiredField("openbao.instanceId", validIdentities, invalidIdentities),
 	{"openbao.namespace", "", map[string]string{`""`: "", `team`: "team", `team/project`: "team/project"},
 		[]string{`/team`, `team/`, `a//b`, `a/../b`, `.`, `" a"`, `"a\tb"`, ``}},
@@ -227,6 +229,8 @@ func editsFor(field string) []string {
 		return oauth2Edits
 	case strings.HasPrefix(field, "auth.cert."):
 		return certEdits
+	case field == "openbao.clientKeyFile":
+		return []string{"openbao.clientCertFile=/c"}
 	case strings.HasPrefix(field, "auth.approle."):
 		return appRoleEdits
 	case strings.HasPrefix(field, "transit.pinnedVersion."):

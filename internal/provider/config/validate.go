@@ -66,6 +66,11 @@ func (r *report) validate(c *Config, o options) {
 	}
 	r.validateRequired("openbao.caCertFile", b.CACertFile, filePath)
 	r.validateOptional("openbao.tlsServerName", b.TLSServerName, hostName)
+	r.validateOptional("openbao.clientCertFile", b.ClientCertFile, filePath)
+	r.validateOptional("openbao.clientKeyFile", b.ClientKeyFile, filePath)
+	if b.ClientKeyFile != "" && b.ClientCertFile == "" {
+		r.add("openbao.clientKeyFile", "requires openbao.clientCertFile", "set that field, or remove this one")
+	}
 	r.validateRequired("openbao.instanceId", b.InstanceID, identityValue)
 	r.validateOptional("openbao.namespace", b.Namespace, namespacePath)
 	r.validateDuration("openbao.timeout", b.Timeout, minDuration, day)

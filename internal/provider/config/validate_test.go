@@ -25,6 +25,8 @@ func TestCrossFieldValidation(t *testing.T) {
 		{"ephemeral port on one address", []string{"server.metricsAddress=127.0.0.1:0", "server.healthAddress=127.0.0.1:0"},
 			"server.healthAddress"},
 
+		{"client key without a certificate", []string{"openbao.clientKeyFile=/k"}, "openbao.clientKeyFile"},
+
 		{"report socket in KMS socket directory", []string{"server.reportSocketPath=/run/openbao-kms/report.sock"},
 			"server.reportSocketPath"},
 		{"report socket is the KMS socket", []string{"server.reportSocketPath=/run/openbao-kms/kms.sock"}, "server.reportSocketPath"},

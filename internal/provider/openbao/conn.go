@@ -22,6 +22,11 @@ type Options struct {
 	// ServerName is the name to verify in the certificate of every server. If it is empty, each
 	// server is verified under the host of its own address.
 	ServerName string
+	// ClientCertificate, if set, returns the certificate for a listener that requires one. It is
+	// called for each new connection, possibly concurrently, except for a request that has its own
+	// certificate. The connection presents the result even if there is an error, and reports the
+	// error, which must be a *fault.Error, only if the listener refuses it.
+	ClientCertificate func() (ClientCertificate, error)
 	// Namespace is the OpenBao namespace for requests. Empty means the root namespace.
 	Namespace string
 	// AuthNamespace is the namespace for logins and token renewals. It defaults to Namespace.

@@ -63,13 +63,16 @@ func contextError(ctx context.Context) error {
 
 func (info callInfo) classifyTransport(err error) (cause fault.Cause, detail, nextStep string) {
 	var (
-		dns       *net.DNSError
-		handshake *handshakeError
-		op        *net.OpError
+		dns         *net.DNSError
+		certificate *certificateError
+		handshake   *handshakeError
+		op          *net.OpError
 	)
 	switch {
 	case errors.As(err, &dns):
 		return fault.DNSFailed, "", "correct the host in openbao.address, or fix the DNS resolver"
+	case errors.As(err, &certificate):
+		return fault.TLSFailed, certificate.detail, certificate.nextStep
 	case isTimeout(err):
 		return info.classifyTimeout()
 	case errors.As(err, &handshake) && !isConnectionLost(handshake.err):

@@ -109,13 +109,13 @@ func (c *Conn) roundTrip(ctx context.Context, info callInfo, m message, t *targe
 	if m.certificate.pair == nil {
 		return c.doRequest(t.transport, info, m, t, r)
 	}
-	transport, p, err := c.newClientCertTransport(info, t, m.certificate)
+	transport, offer, err := c.newLoginTransport(info, t, m.certificate)
 	if err != nil {
 		return nil, err
 	}
 	defer transport.CloseIdleConnections()
 	response, err := c.doRequest(transport, info, m, t, r)
-	return response, p.annotateError(err)
+	return response, offer.annotateLoginError(err)
 }
 
 // doRequest sends r over transport and reads the response up to its size limit.

@@ -34,9 +34,6 @@ func (s *handshakeSigner) Sign(_ io.Reader, digest []byte, opts crypto.SignerOpt
 
 // configureTLS returns a configuration that signs through s if base presents a deviceKey.
 func (s *handshakeSigner) configureTLS(base *tls.Config) *tls.Config {
-	if base.GetClientCertificate == nil {
-		return base
-	}
 	config := base.Clone()
 	config.GetClientCertificate = func(request *tls.CertificateRequestInfo) (*tls.Certificate, error) {
 		pair, err := base.GetClientCertificate(request)

@@ -16,7 +16,6 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/baokms/baokms/internal/provider/files"
@@ -46,8 +45,9 @@ func portOf(u *url.URL) uint16 {
 type dialer struct {
 	timeout      time.Duration
 	maxIdleConns int
-	// serverName is Options.ServerName.
-	serverName string
+	// serverName and loadCertificate are Options.ServerName and Options.ClientCertificate.
+	serverName      string
+	loadCertificate func() (ClientCertificate, error)
 	// trust is nil for plain HTTP.
 	trust *trustStore
 }
@@ -57,7 +57,9 @@ type dialer struct {
 const minDialTimeout = 5 * time.Second
 
 func newDialer(plain bool, o Options) (*dialer, error) {
-	d := &dialer{timeout: max(o.Timeout, minDialTimeout), maxIdleConns: o.MaxConns, serverName: o.ServerName}
+	d := &dialer{
+		timeout: max(o.Timeout, minDialTimeout), maxIdleConns: o.MaxConns, serverName: o.ServerName, loadCertificate: o.ClientCertificate,
+	}
 	if plain {
 		return d, nil
 	}
@@ -89,41 +91,75 @@ func (d *dialer) newTarget(host string, address netip.AddrPort) *target {
 	if d.trust == nil {
 		t.DialContext = d.dialPlain(address)
 	} else {
-		t.DialTLSContext = d.dialTLS(host, address, nil)
+		t.DialTLSContext = d.dialPooled(host, address)
 	}
 	return &target{host: host, address: address, transport: t}
 }
 
 type dialFunc = func(context.Context, string, string) (net.Conn, error)
 
-// dialTLS returns a dial function that performs the TLS handshake itself, so that dial and
-// handshake errors can be distinguished. The optional configure function adjusts the TLS
-// configuration.
-func (d *dialer) dialTLS(host string, address netip.AddrPort, configure func(*tls.Config) *tls.Config) dialFunc {
-	serverName := cmp.Or(d.serverName, certificateName(host))
-	return func(ctx context.Context, network, _ string) (net.Conn, error) {
-		ctx, cancel := context.WithTimeout(ctx, d.timeout)
-		defer cancel()
-		raw, err := new(net.Dialer).DialContext(ctx, network, address.String())
-		if err != nil {
-			return nil, &dialError{err}
+// dialPooled returns the dial function for the connection pool of one address. Its connections
+// present a certificate only if Options.ClientCertificate is set.
+func (d *dialer) dialPooled(host string, address netip.AddrPort) dialFunc {
+	sessions := new(sessionCache)
+	return func(ctx context.Context, _, _ string) (net.Conn, error) {
+		offer := &certificateOffer{field: fieldListenerCert}
+		if d.loadCertificate == nil {
+			return d.dialTLS(ctx, host, address, offer, nil)
 		}
-		config, reloadErr := d.trust.currentConfig()
-		config.ServerName = serverName
-		if configure != nil {
-			config = configure(config)
-		}
-		signer := &handshakeSigner{ctx: ctx}
-		conn := tls.Client(raw, signer.configureTLS(config))
-		if err := conn.HandshakeContext(ctx); err != nil {
-			raw.Close()
-			if signer.err != nil {
-				return nil, signer.err
-			}
-			return nil, &handshakeError{err: err, reloadErr: reloadErr, hasServerName: d.serverName != ""}
-		}
-		return &alertConn{Conn: conn}, nil
+		offer.certificate, offer.loadErr = d.loadCertificate()
+		return d.dialTLS(ctx, host, address, offer, sessions)
 	}
+}
+
+// dialTLS connects to address and performs the TLS handshake itself, so that dial and handshake
+// errors can be distinguished. If sessions is nil, no TLS session is resumed.
+func (d *dialer) dialTLS(
+	ctx context.Context, host string, address netip.AddrPort, offer *certificateOffer, sessions *sessionCache,
+) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, d.timeout)
+	defer cancel()
+	raw, err := new(net.Dialer).DialContext(ctx, "tcp", address.String())
+	if err != nil {
+		return nil, &dialError{err}
+	}
+	config, reloadErr := d.trust.currentConfig()
+	config.ServerName = cmp.Or(d.serverName, certificateName(host))
+	config.GetClientCertificate = offer.present
+	if sessions != nil {
+		config.ClientSessionCache = sessions.get(offer.certificate, config.RootCAs)
+	}
+	signer := &handshakeSigner{ctx: ctx}
+	conn := tls.Client(raw, signer.configureTLS(config))
+	if err := conn.HandshakeContext(ctx); err != nil {
+		raw.Close()
+		if signer.err != nil {
+			return nil, signer.err
+		}
+		return nil, &handshakeError{err: offer.explain(err), reloadErr: reloadErr, hasServerName: d.serverName != ""}
+	}
+	return &alertConn{Conn: conn, offer: offer, firstRead: make(chan struct{})}, nil
+}
+
+// sessionCache lets new connections to one address resume a TLS session, which needs no signature.
+// A burst of requests would otherwise queue for a slow private key, such as one in a TPM.
+type sessionCache struct {
+	// mu guards the fields below.
+	mu       sync.Mutex
+	leaf     string
+	roots    *x509.CertPool
+	sessions tls.ClientSessionCache
+}
+
+// get returns the sessions that were established with this certificate and these CAs. It discards
+// all others, because a resumed session keeps the certificates of its first handshake.
+func (c *sessionCache) get(certificate ClientCertificate, roots *x509.CertPool) tls.ClientSessionCache {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if leaf := certificate.leaf(); leaf != c.leaf || roots != c.roots {
+		c.leaf, c.roots, c.sessions = leaf, roots, tls.NewLRUClientSessionCache(1)
+	}
+	return c.sessions
 }
 
 // certificateName returns the name under which a certificate lists the host of a URL: without the
@@ -133,30 +169,45 @@ func certificateName(host string) string {
 	return name
 }
 
-// alertConn reports the server's TLS alert in place of the write error that follows it. net/http
-// closes the connection after reading an alert and would otherwise report whichever error came
-// first.
+// alertWait limits how long a failed write waits for the server's alert. The read that it waits for
+// normally fails at once, because the connection is broken.
+const alertWait = time.Second
+
+// alertConn reports why a server refused a connection after a TLS 1.3 handshake. The server sends an
+// alert and closes the connection, so the first write may fail before the alert has been read.
+// net/http would then report only the reset.
 type alertConn struct {
 	*tls.Conn
-	alert atomic.Pointer[net.OpError]
+	offer *certificateOffer
+	// firstRead is closed when the first Read returns. refusal is set before that, or never.
+	firstRead chan struct{}
+	refusal   *certificateError
 }
 
+// Read must not be called concurrently. net/http reads each connection in one goroutine.
 func (c *alertConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
-	if err != nil {
-		if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "remote error" {
-			c.alert.Store(op)
-		}
+	select {
+	case <-c.firstRead:
+	default:
+		err = c.offer.explain(err)
+		c.refusal, _ = errors.AsType[*certificateError](err)
+		close(c.firstRead)
 	}
 	return n, err
 }
 
 func (c *alertConn) Write(b []byte) (int, error) {
 	n, err := c.Conn.Write(b)
-	if err != nil {
-		if alert := c.alert.Load(); alert != nil {
-			return n, alert
+	if err == nil {
+		return n, nil
+	}
+	select {
+	case <-c.firstRead:
+		if c.refusal != nil {
+			return n, c.refusal
 		}
+	case <-time.After(alertWait):
 	}
 	return n, err
 }

@@ -21,7 +21,7 @@ const (
 
 // checkAuthMaterial validates the local credential without sending any request.
 func checkAuthMaterial(_ context.Context, e *checkEnv) report.Check {
-	for _, f := range auth.Files(e.config.Auth) {
+	for _, f := range auth.AllFiles(e.config) {
 		if err := f.Check(); err != nil {
 			return diagnoseFileError(reasonCredential, f.Field, f.Path, err)
 		}
@@ -29,6 +29,11 @@ func checkAuthMaterial(_ context.Context, e *checkEnv) report.Check {
 	credential, err := auth.New(nil, e.config.Auth, nil, nil).Check()
 	if err != nil {
 		return e.diagnoseCredentialError(err)
+	}
+	if listener := auth.NewListenerCertificate(e.config.OpenBao, nil, nil); listener != nil {
+		if _, err := listener.Load(); err != nil {
+			return failFromCredentialError("", err)
+		}
 	}
 	if auth.IsKubeletName(credential.CommonName) {
 		return newWarning(reasonKubeletCertificate,
@@ -46,17 +51,22 @@ func checkAuthMaterial(_ context.Context, e *checkEnv) report.Check {
 	return result
 }
 
-// diagnoseCredentialError converts an error from local credential validation into a failed check.
+// diagnoseCredentialError converts an error from the validation of the login credential into a
+// failed check.
 func (e *checkEnv) diagnoseCredentialError(err error) report.Check {
+	if a := e.config.Auth; a.Method != config.MethodCert { // Certificate errors already name the field.
+		return failFromCredentialError(auth.Files(a)[0].Field+": ", err)
+	}
+	return failFromCredentialError("", err)
+}
+
+// failFromCredentialError returns a failed check whose message is prefix and the detail of err.
+func failFromCredentialError(prefix string, err error) report.Check {
 	f := asFault(err)
 	if f == nil {
 		return failFromFault(err)
 	}
-	message, next := f.Detail, cmp.Or(f.NextStep, "replace the credential")
-	if a := e.config.Auth; a.Method != config.MethodCert { // Certificate errors already name the field.
-		message = auth.Files(a)[0].Field + ": " + message
-	}
-	return newFailure(reasonCredential, message, next)
+	return newFailure(reasonCredential, prefix+f.Detail, cmp.Or(f.NextStep, "replace the credential"))
 }
 
 // checkCredentialExpiry warns if a valid credential is about to expire.

@@ -190,7 +190,7 @@ func (e *checkEnv) trustedDirectories() []trustedDirectory {
 		dirs = append(dirs, trustedDirectory{dir, []string{file}})
 	}
 	add(fieldCA, e.config.OpenBao.CACertFile)
-	for _, f := range auth.Files(e.config.Auth) {
+	for _, f := range auth.AllFiles(e.config) {
 		add(f.Field, f.Path)
 	}
 	return dirs

@@ -67,7 +67,7 @@ func checkPodVolumes(_ context.Context, e *checkEnv) report.Check {
 		{"server.socketPath", e.config.Server.SocketPath}, {"server.reportSocketPath", e.config.Server.ReportSocketPath},
 		{"state.path", e.config.State.Path}, {fieldCA, e.config.OpenBao.CACertFile},
 	}
-	for _, f := range auth.Files(e.config.Auth) {
+	for _, f := range auth.AllFiles(e.config) {
 		paths = append(paths, configuredPath{f.Field, f.Path})
 	}
 	var missing, singleFiles []string
