@@ -120,7 +120,7 @@ func TestClasses(t *testing.T) {
 	want := strings.Fields(`openbao_unavailable openbao_tls_failed openbao_dns_failed openbao_connection_failed
 		openbao_sealed openbao_rate_limited auth_failed transit_key_missing transit_policy_denied key_id_unknown
 		key_id_malformed key_metadata_refresh_failed aad_missing aad_mismatch annotation_invalid status_stale
-		protocol_limit concurrency_limit timeout canceled panic unknown`)
+		protocol_limit concurrency_limit tpm_failed timeout canceled panic unknown`)
 	var got []string
 	for _, class := range Classes() {
 		got = append(got, string(class))
