@@ -79,6 +79,7 @@ nav:
       - retire.md
       - migrate-key.md
       - install/credentials.md
+      - install/tpm.md
   - Run OpenBao:
       - Overview: openbao.md
       - openbao/install.md

@@ -91,6 +91,9 @@ type File struct {
 	Role Role   `json:"role"`
 	// Target is the absolute path on the node, or empty if the file is not installed as it is.
 	Target string `json:"target,omitempty"`
+	// Source, if set, is TPMKeyPath. That file of the node is installed instead of Content, which
+	// holds the public key and therefore changes together with the key.
+	Source string `json:"source,omitempty"`
 	// Mode and Group apply to the installed file, which root owns. Group is a name or a numeric ID,
 	// or empty for root's group.
 	Mode    fs.FileMode `json:"mode"`
@@ -131,6 +134,8 @@ func (b *Bundle) validate() error {
 			return fmt.Errorf("the file name %q is invalid or not unique", f.Name)
 		case f.Target != "" && (!path.IsAbs(f.Target) || path.Clean(f.Target) != f.Target):
 			return fmt.Errorf("the target of %s is not a clean absolute path", f.Name)
+		case f.Source != "" && f.Source != TPMKeyPath:
+			return fmt.Errorf("the source of %s is not %s", f.Name, TPMKeyPath)
 		case f.Mode != f.Mode.Perm():
 			return fmt.Errorf("the mode of %s is invalid", f.Name)
 		}

@@ -2,6 +2,7 @@ package install
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -61,7 +62,7 @@ func (i *installer) installProvider(ctx context.Context) error {
 	if isCurrent && (!i.canStartProvider() || i.isProviderListening(ctx)) {
 		return nil
 	}
-	if err := checkRestartSpace(); err != nil {
+	if err := cmp.Or(checkRestartSpace(), readSources(files)); err != nil {
 		return err
 	}
 	if err := i.createUserAndDirectories(ctx, system); err != nil {
@@ -73,6 +74,20 @@ func (i *installer) installProvider(ctx context.Context) error {
 	return i.applyChange("Save the bundle in "+stateDir, func() error {
 		return errors.Join(discardBackups(targets...), writeFile(record))
 	})
+}
+
+// readSources replaces the content of each file that comes from the node instead of the bundle.
+func readSources(files []bundle.File) (err error) {
+	for n, f := range files {
+		if f.Source == "" {
+			continue
+		}
+		if files[n].Content, err = os.ReadFile(f.Source); err != nil {
+			return refuse("the bundle is for a key in this node's TPM, but the key cannot be read: %w; "+
+				"run 'bao-kms-provider tpm-request' and enroll the node again, as described in docs/install/tpm.md", err)
+		}
+	}
+	return nil
 }
 
 // checkInstalledSocket refuses to replace a provider that serves another socket. init recognizes an

@@ -52,6 +52,8 @@ type templateData struct {
 	KeyMigration     bool
 	Endpoints        []string // OpenBao addresses
 	UsesPrimaryGroup bool
+	// UsesTPM is true if the node's client key is in its TPM.
+	UsesTPM bool
 	// Fingerprint is the value of transit.fingerprint.
 	Fingerprint string
 	// SocketDirGroup is the socket group as written in tmpfiles.d.

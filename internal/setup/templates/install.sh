@@ -49,6 +49,9 @@ final)
 *) fail "specify a stage: first-boot, prepare, encrypt or final" ;;
 esac
 provider=$(command -v bao-kms-provider) || fail "bao-kms-provider is not in PATH; install its package or archive"
+{{- range .Bundle.Files}}{{with .Source}}
+[ -e {{.}} ] || fail "the TPM key {{.}} is missing; run bao-kms-provider tpm-request, and enroll this node again"
+{{- end}}{{end}}
 {{range .Bundle.FilesWithRole "system"}}{{template "install-file" .}}{{end}}
 systemd-sysusers {{(.Bundle.File "sysusers.conf").Target}}
 systemd-tmpfiles --create {{(.Bundle.File "tmpfiles.conf").Target}}
@@ -77,5 +80,5 @@ changed=false
 echo "The provider is ready, and $file is installed."
 if $changed; then echo "Start or restart {{$server}} to apply the new API server flags."; fi
 {{define "install-file"}}
-install_file {{printf "%o" .Mode}} {{or .Group "root"}} {{.Name}} {{shell .Target}}
+install_file {{printf "%o" .Mode}} {{or .Group "root"}} {{or .Source .Name}} {{shell .Target}}
 {{- end -}}
