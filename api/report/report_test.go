@@ -77,7 +77,7 @@ func rotatingReport() *NodeReport {
 // startingReport describes a node that has no registry because OpenBao is sealed.
 func startingReport() *NodeReport {
 	r := healthyReport()
-	r.Readiness = Readiness{Reasons: []string{"starting", "metadata_read_failed"}, MetadataErrorClass: "openbao_sealed"}
+	r.Readiness = Readiness{Reasons: []string{"metadata_read_failed", "starting"}, MetadataErrorClass: "openbao_sealed"}
 	r.ActiveKey, r.Registry, r.Snapshots = nil, nil, []Snapshot{}
 	r.Rotation = Rotation{State: RotationUnknown}
 	r.Observations = Observations{Metadata: MetadataObservation{ProbedAt: "2026-11-30T06:14:59Z"}}

@@ -3,11 +3,10 @@ package framework
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/baokms/baokms/internal/provider/kms"
-	"github.com/baokms/baokms/internal/provider/status"
 )
 
 // ProviderOptions configures StartProvider. Files is required.
@@ -113,8 +112,8 @@ func (p *Provider) Metrics(ctx context.Context) (string, error) {
 	return text, err
 }
 
-// WaitServing waits until the Status RPC reports a state other than "starting", whether healthy or
-// not. It returns an *ExitedError if the provider exits first.
+// WaitServing waits until the provider answers the Status RPC and has completed its startup, whether
+// it is healthy or not. It returns an *ExitedError if the provider exits first.
 func (p *Provider) WaitServing(ctx context.Context) error {
 	return waitUntil(ctx, p.Process, "the provider has started", func(ctx context.Context) error {
 		// Use a new client for each attempt to avoid gRPC's reconnect backoff.
@@ -124,8 +123,9 @@ func (p *Provider) WaitServing(ctx context.Context) error {
 		}
 		defer func() { _ = client.Close() }()
 		response, err := client.Status(ctx)
-		if err == nil && response.Healthz == string(status.Starting) {
-			err = errors.New("the provider is still starting")
+		// A failure has the same reason during and after startup.
+		if err == nil && response.Healthz != "ok" && !strings.Contains(p.Logs(), "serve.ready") {
+			err = fmt.Errorf("the provider is still starting and reports %s", response.Healthz)
 		}
 		return err
 	})

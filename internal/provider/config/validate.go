@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/baokms/baokms/internal/identity"
+	"github.com/baokms/baokms/internal/provider/registry"
 )
 
 // Bounds for duration fields.
@@ -169,6 +170,11 @@ func (r *report) validateState(c *Config) {
 	}
 	if s.InMemory() && c.Bootstrap.RequireState {
 		r.add("bootstrap.requireState", noDisk, "set it to false, or change state.mode")
+	}
+	const shortestDelay = Duration((registry.ClockSkewSeconds + 1) * time.Second)
+	if s.InMemory() && c.Rotation.ActivationDelay < shortestDelay {
+		r.add("rotation.activationDelay", "is so short that every start in state.mode memory would activate a new key version immediately",
+			fmt.Sprintf("set it to at least %s, or remove it", shortestDelay))
 	}
 }
 

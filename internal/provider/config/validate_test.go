@@ -38,6 +38,10 @@ func TestCrossFieldValidation(t *testing.T) {
 		{"retiredBefore in file mode", []string{"state.retiredBefore=3"}, "state.retiredBefore"},
 		{"state path in memory mode", []string{"state.mode=memory", "state.path=/s/state.json"}, "state.path"},
 		{"requireState in memory mode", []string{"state.mode=memory", "bootstrap.requireState=true"}, "bootstrap.requireState"},
+		{"delay of one minute in memory mode", []string{"state.mode=memory", "rotation.activationDelay=1m"}, "rotation.activationDelay"},
+		{"delay that rounds to one minute in memory mode",
+			[]string{"state.mode=memory", "rotation.activationDelay=60999ms"}, "rotation.activationDelay"},
+		{"shortest delay in memory mode", []string{"state.mode=memory", "rotation.activationDelay=61s"}, ""},
 		{"report socket in unused state directory",
 			[]string{"state.mode=memory", "server.reportSocketPath=/var/lib/openbao-kms/state/r.sock"}, ""},
 

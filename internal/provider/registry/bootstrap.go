@@ -56,6 +56,10 @@ func Bootstrap(s identity.Scope, fingerprint string, md Metadata, rules Rules, n
 
 const minute = 60 // in seconds
 
+// ClockSkewSeconds is the tolerated difference between the clocks of OpenBao servers. Bootstrap
+// shortens Rules.ActivationSeconds by this amount, so it ignores a delay that is not longer.
+const ClockSkewSeconds = minute
+
 // validateRetiredBefore rejects a rules.RetiredBefore that removes a version with which an API
 // server may still encrypt. oldest is the oldest version allowed for encryption. A version stays in
 // use for several minutes after its successor's promotion, because the API server caches the last
@@ -82,11 +86,10 @@ func (md Metadata) validateRetiredBefore(oldest int, rules Rules) error {
 }
 
 // newestSettled returns the newest settled version, but not less than oldest. A version settles
-// just before any peer can promote it, so a new node honors the activation delay but never starts
-// behind its peers.
+// just before any peer can promote it, so a new node honors most of the activation delay but never
+// starts behind its peers.
 func (md Metadata) newestSettled(oldest int, activationSeconds int64) int {
-	// Allow one minute of clock skew between OpenBao servers.
-	return md.newestWithMinAge(oldest, activationSeconds-minute)
+	return md.newestWithMinAge(oldest, activationSeconds-ClockSkewSeconds)
 }
 
 // IsLatestUnsettled reports whether Bootstrap would leave the latest version pending if OpenBao's
@@ -101,7 +104,7 @@ func (md Metadata) IsLatestUnsettled(rules Rules, now int64) bool {
 // qualifies, because peers may have promoted it long ago.
 func (md Metadata) newestWithMinAge(oldest int, seconds int64) int {
 	for v := md.Latest; v > oldest; v-- {
-		if age := md.ServerTimeUnix - md.CreatedAtUnix[v]; md.ServerTimeUnix == 0 || age >= seconds || age < -minute {
+		if age := md.ServerTimeUnix - md.CreatedAtUnix[v]; md.ServerTimeUnix == 0 || age >= seconds || age < -ClockSkewSeconds {
 			return v
 		}
 	}

@@ -81,7 +81,7 @@ func TestRetirementPlanErrors(t *testing.T) {
 	}{
 		{"no registry", func(t *testing.T) status.Facts {
 			return withProbeFailure(status.Facts{}, status.MetadataReadFailed, fault.ClassOpenBaoSealed)
-		}, 2, 0, "starting"},
+		}, 2, 0, "metadata_read_failed"},
 		{"cutoff above the active version", func(t *testing.T) status.Facts { return healthyFacts(rotatedRegistry(t)) },
 			4, 0, "before_version_invalid"},
 		{"pending", func(t *testing.T) status.Facts { return healthyFacts(kmstest.Observed(t, rotatedRegistry(t))) },

@@ -93,13 +93,16 @@ type View struct {
 // New returns a View of f and precomputes all reasons that do not depend on the time.
 func New(f Facts) *View {
 	v := &View{facts: f}
-	for _, r := range []Reason{f.startReason(), f.Persistence.Reason, f.metadataReason(), f.deepReason()} {
+	// The API server receives only the first reason, so failures precede the steps that they delay.
+	for _, r := range []Reason{
+		f.Persistence.Reason, f.Metadata.Reason, f.deepFailureReason(),
+		f.startReason(), f.unverifiedReason(), f.deepPendingReason(),
+	} {
 		if r != "" && !slices.Contains(v.reasons, r) {
 			v.reasons = append(v.reasons, r)
 		}
 	}
-	// StatusStale comes last because the API server receives only the first reason, and the cause
-	// of the staleness is more useful.
+	// StatusStale comes last, because the cause of the staleness is more useful.
 	v.staleReasons = v.reasons
 	if !slices.Contains(v.reasons, StatusStale) {
 		v.staleReasons = append(slices.Clone(v.reasons), StatusStale)
@@ -114,25 +117,27 @@ func (f Facts) startReason() Reason {
 	return ""
 }
 
-// metadataReason returns "" unless the last metadata probe failed or the registry is unvalidated.
-func (f Facts) metadataReason() Reason {
-	switch {
-	case f.Metadata.Reason != "":
-		return f.Metadata.Reason
-	case f.Registry != nil && f.Metadata.ValidatedAt.IsZero():
+// unverifiedReason returns MetadataUnverified if no probe has validated or rejected the registry.
+func (f Facts) unverifiedReason() Reason {
+	if f.Registry != nil && f.Metadata.Reason == "" && f.Metadata.ValidatedAt.IsZero() {
 		return MetadataUnverified
 	}
 	return ""
 }
 
-// deepReason returns a reason if the last deep probe failed or was not for the active version
+// deepPendingReason returns DeepProbePending if the last deep probe was not for the active version
 // (docs/design/kms-service.md).
-func (f Facts) deepReason() Reason {
-	switch {
-	case f.Registry == nil:
-		return f.Deep.Reason
-	case f.Deep.KeyID != f.Registry.Active().KeyID:
+func (f Facts) deepPendingReason() Reason {
+	if f.Registry != nil && f.Deep.KeyID != f.Registry.Active().KeyID {
 		return DeepProbePending
+	}
+	return ""
+}
+
+// deepFailureReason returns why the last deep probe failed, unless it was for another version.
+func (f Facts) deepFailureReason() Reason {
+	if f.deepPendingReason() != "" {
+		return ""
 	}
 	return f.Deep.Reason
 }

@@ -118,6 +118,20 @@ func (w *Watcher) logRegistryCreated() {
 	log.Info("registry.created")
 }
 
+// logImpliedRetirement warns if a start in memory mode omitted versions only because a minimum in
+// OpenBao blocks them. The previous process may have reported them as versions_blocked. In file
+// mode, nothing tells a new node which retirements were intended.
+func (w *Watcher) logImpliedRetirement() {
+	md, rules := w.metadata.Seen, w.opts.Rules
+	if !rules.InMemory || !md.BlocksDecryption(max(1, rules.RetiredBefore)) {
+		return
+	}
+	minimum := max(md.MinDecryption, md.MinAvailable)
+	w.opts.Logger.Warn("registry.versions_blocked", slog.String("error", fmt.Sprintf(
+		"OpenBao blocks decryption below version %d, but state.retiredBefore does not retire all of those versions; "+
+			"lower min_decryption_version if data may still need them, and otherwise set state.retiredBefore to %d", minimum, minimum)))
+}
+
 // logRegistryFull logs once that the state file has reached its size limit.
 func (w *Watcher) logRegistryFull(err error) {
 	if !w.loggedFull {

@@ -264,5 +264,6 @@ func (w *Watcher) saveInitialRegistry() error {
 	w.registry, w.initial = w.initial, nil
 	w.markPersisted()
 	w.logRegistryCreated()
+	w.logImpliedRetirement()
 	return nil
 }

@@ -65,7 +65,7 @@ func TestBootstrapRequiresClockAfterRecentRotation(t *testing.T) {
 		if err := n.watcher.Start(t.Context(), time.Minute, time.Second, nil); err == nil {
 			t.Fatal("Start selected an active version without OpenBao's clock")
 		}
-		n.wantReasons(status.Starting, status.MetadataUnverified)
+		n.wantReasons(status.MetadataUnverified, status.Starting)
 	})
 }
 
@@ -128,6 +128,6 @@ func TestEvidenceDuringStartupPreventsFirstSave(t *testing.T) {
 		if err := n.watcher.Start(t.Context(), time.Minute, time.Second, nil); err == nil || n.readFiles() != [2]string{} {
 			t.Errorf("Start() = %v with files %q, want an error and no files", err, n.readFiles())
 		}
-		n.wantReasons(status.Starting, status.VersionRollback)
+		n.wantReasons(status.VersionRollback, status.Starting)
 	})
 }

@@ -113,7 +113,7 @@ func TestStartFailsAfterGraceTimeout(t *testing.T) {
 				if elapsed := time.Since(startedAt); elapsed != time.Minute {
 					t.Errorf("gave up after %v, want 1m", elapsed)
 				}
-				n.wantReasons(status.Starting, c.reason)
+				n.wantReasons(c.reason, status.Starting)
 			})
 		})
 	}

@@ -25,7 +25,10 @@ type providerSpec struct {
 var providerSpecs = []providerSpec{
 	{"file-unpinned", false, map[string]any{"server.bindSocket": "atStart"}},
 	{"file-pinned", true, map[string]any{"server.bindSocket": "afterProbes", "bootstrap.graceTimeout": "1h"}},
-	{"memory-pinned", true, map[string]any{"server.bindSocket": "atStart", "state.mode": "memory", "state.path": nil}},
+	// With the shortest delay that memory mode allows, a restart activates a version after one second.
+	{"memory-pinned", true, map[string]any{
+		"server.bindSocket": "atStart", "state.mode": "memory", "state.path": nil, "rotation.activationDelay": "61s",
+	}},
 }
 
 // provider is a provider under test. Only the test's goroutine may use its Process.

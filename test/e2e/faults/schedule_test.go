@@ -11,7 +11,7 @@ const (
 	clusterSize = 3
 	// maxPause limits the random pause after a step.
 	maxPause = 600 * time.Millisecond
-	// promotionTime is roughly how long a healthy provider takes to promote a new key version.
+	// promotionTime is roughly how long a provider in file mode takes to promote a new key version.
 	promotionTime = 4 * time.Second
 	// holdTime is the minimum time for which all faults of a round are active together.
 	holdTime = 2 * time.Second

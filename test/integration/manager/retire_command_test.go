@@ -96,7 +96,8 @@ func TestRetireFromManagementCluster(t *testing.T) {
 	retire("--before-version", "2", "--timeout", "1s").requireExit(t, 4, "--timeout")
 	retire("--before-version", "2", "--after-revision", "1").requireExit(t, 4, "--after-revision was read before")
 	c.SetMinVersion("encryption", 2)
-	inMemory := startWorkloadNode(f, t, c, map[string]any{"state.mode": "memory", "state.path": nil, "state.retiredBefore": 1})
+	inMemory := startWorkloadNode(f, t, c, map[string]any{
+		"state.mode": "memory", "state.path": nil, "state.retiredBefore": 1, "rotation.activationDelay": nil})
 	retire("--before-version", "2").requireExit(t, 4, assess.ReasonOldVersionsInUse)
 	retire("--before-version", "3").requireExit(t, 4, "version 2")
 

@@ -44,6 +44,7 @@ func TestAppRoleReplicasInMemoryMode(t *testing.T) {
 	must.Succeed(t, bao.WriteSecretID(t.Context(), file, nil))
 	fields := appRoleFields(file)
 	fields["state.mode"], fields["state.path"], fields["auth.namespace"] = "memory", nil, "root"
+	fields["rotation.activationDelay"] = nil // The tests' default is too short for memory mode.
 	first := testenv.Provider(t, bao, framework.ProviderConfig{Fields: fields})
 	second := testenv.Provider(t, bao, framework.ProviderConfig{Fields: fields})
 

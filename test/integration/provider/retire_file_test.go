@@ -102,7 +102,7 @@ func TestPlanFileInMemoryMode(t *testing.T) {
 	must.Succeed(t, bao.ConfigureKey(t.Context(), bao.Key(), map[string]any{"min_encryption_version": 2}))
 	startProvider := func(retiredBefore int) *framework.Provider {
 		return testenv.Provider(t, bao, framework.ProviderConfig{Fields: map[string]any{
-			"state.mode": "memory", "state.path": nil, "state.retiredBefore": retiredBefore}})
+			"state.mode": "memory", "state.path": nil, "state.retiredBefore": retiredBefore, "rotation.activationDelay": nil}})
 	}
 	unchanged := startProvider(0)
 	r := getReportDocument[report.NodeReport](t, unchanged, "/v1/report")

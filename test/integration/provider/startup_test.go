@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"regexp"
+	"slices"
 	"sync"
 	"syscall"
 	"testing"
@@ -29,14 +30,16 @@ func TestSocketBindsAfterKeyVerification(t *testing.T) {
 	}
 	files := testenv.ProviderFiles(t, bao, framework.ProviderConfig{Fields: map[string]any{"bootstrap.retryInterval": "200ms"}})
 	p := testenv.StartProvider(t, framework.ProviderOptions{Files: files, NoWait: true})
-	r := kmstest.WaitForHealthz(t, p, "starting")
-	poll.UntilSuccess(t, "the provider to report openbao_sealed", func() (err error) {
-		r, err = p.Readiness(t.Context())
+	poll.UntilSuccess(t, "the provider to report openbao_sealed", func() error {
+		r, err := p.Readiness(t.Context())
 		if err == nil && r.MetadataErrorClass != "openbao_sealed" {
 			err = errors.New("metadata_error_class " + r.MetadataErrorClass)
 		}
 		return err
 	})
+	if r := kmstest.WaitForHealthz(t, p, "metadata_read_failed"); !slices.Contains(r.Reasons, "starting") {
+		t.Errorf("the reasons %q do not include starting", r.Reasons)
+	}
 	if _, err := os.Lstat(files.Socket); !os.IsNotExist(err) {
 		t.Errorf("the socket exists before the key was verified: %v", err)
 	}
@@ -65,12 +68,13 @@ func TestSocketBindsAtStart(t *testing.T) {
 	p := testenv.StartProvider(t, framework.ProviderOptions{Files: files, NoWait: true})
 	kms := kmstest.NewClient(t, p)
 	var response *kmsapi.StatusResponse
-	poll.UntilSuccess(t, "a Status response", func() (err error) {
-		response, err = kms.Status(t.Context(), &kmsapi.StatusRequest{})
-		return err
+	// The reason can alternate with circuit_breaker_open.
+	poll.Until(t, "Status to report the failed read", func() bool {
+		response, _ = kms.Status(t.Context(), &kmsapi.StatusRequest{})
+		return response.GetHealthz() == "metadata_read_failed"
 	})
-	if response.Version != "v2" || response.Healthz != "starting" || response.KeyId != "" {
-		t.Errorf("Status() = %v, want healthz starting and no key ID", response)
+	if response.Version != "v2" || response.KeyId != "" {
+		t.Errorf("Status() = %v, want version v2 and no key ID", response)
 	}
 	failedLogins := regexp.MustCompile(`openbao_kms_auth_login_total\{status="openbao_connection_failed"\} ([3-9]|\d{2,})\n`)
 	poll.UntilSuccess(t, "login retries beyond the grace timeout", func() error {

@@ -12,6 +12,7 @@ import (
 	"net/http/httputil"
 	"net/url"
 	"testing"
+	"time"
 
 	kmsapi "k8s.io/kms/apis/v2"
 
@@ -29,7 +30,8 @@ const plaintext = "a DEK seed"
 // fields are configuration fields by dotted path.
 type fields = map[string]any
 
-var memoryMode = fields{"state.mode": "memory", "state.path": nil}
+// memoryMode needs a long delay, so a new version stays pending unless a test calls startClockProxy.
+var memoryMode = fields{"state.mode": "memory", "state.path": nil, "rotation.activationDelay": "24h"}
 
 // writeFiles configures a provider that binds its socket immediately.
 func writeFiles(t *testing.T, bao *framework.OpenBao, overrides ...fields) framework.ProviderFiles {
@@ -87,7 +89,7 @@ func rotateAndEncrypt(t *testing.T, bao *framework.OpenBao) *kmsapi.EncryptRespo
 	t.Helper()
 	_, err := bao.Rotate(t.Context(), bao.Key())
 	must.Succeed(t, err)
-	peer := start(t, writeFiles(t, bao, memoryMode))
+	peer := start(t, writeFiles(t, bao)) // With a short delay, a new node activates the latest version.
 	encrypted := waitForEncrypt(t, peer)
 	must.Succeed(t, peer.Stop())
 	return encrypted
@@ -111,6 +113,15 @@ func startProxy(t *testing.T, bao *framework.OpenBao, intercept func(*http.Respo
 	server := httptest.NewServer(proxy)
 	t.Cleanup(server.Close)
 	return fields{"openbao.address": server.URL}
+}
+
+// startClockProxy returns the fields that select a proxy through which OpenBao's clock appears to be
+// ahead by offset. Key versions then appear older.
+func startClockProxy(t *testing.T, bao *framework.OpenBao, offset time.Duration) fields {
+	t.Helper()
+	return startProxy(t, bao, func(r *http.Response) {
+		r.Header.Set("Date", time.Now().Add(offset).UTC().Format(http.TimeFormat))
+	})
 }
 
 // requestSnapshot saves (GET) or restores (POST) a Raft snapshot.

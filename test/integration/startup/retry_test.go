@@ -72,3 +72,22 @@ func TestExitMessageNamesCurrentFailure(t *testing.T) {
 		t.Errorf("got exit code %d and %q, want 5 and a deep probe failure", code, message)
 	}
 }
+
+func TestStatusNamesFailureDuringStartup(t *testing.T) {
+	t.Parallel()
+	bao := testenv.OpenBao(t, framework.OpenBaoOptions{})
+	restarted := start(t, writeFiles(t, bao))
+	waitForEncrypt(t, restarted)
+	must.Succeed(t, restarted.Stop())
+	_, err := bao.Rotate(t.Context(), bao.Key())
+	must.Succeed(t, err)
+	must.Succeed(t, bao.ConfigureKey(t.Context(), bao.Key(), fields{"min_decryption_version": 2}))
+	must.Succeed(t, restarted.Start(t.Context()))
+
+	for want, p := range map[string]*framework.Provider{
+		"versions_blocked": restarted,
+		"auth_failed":      start(t, writeFiles(t, bao, fields{"auth.jwt.role": "typo"})),
+	} {
+		poll.Until(t, "Status to report "+want, func() bool { return healthz(t, p) == want })
+	}
+}

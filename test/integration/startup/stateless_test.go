@@ -7,7 +7,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -73,7 +72,8 @@ func TestRollbackStopsEncryptUntilRestore(t *testing.T) {
 		return bao.Root().Do(t.Context(), http.MethodGet, bao.Mount()+"/keys/"+bao.Key(), nil, &key) == nil && len(key.Data.Keys) == 1
 	})
 
-	p := start(t, writeFiles(t, bao, memoryMode))
+	afterDelay := startClockProxy(t, bao, 25*time.Hour)
+	p := start(t, writeFiles(t, bao, memoryMode, afterDelay))
 	beforeEvidence := waitForEncrypt(t, p)
 	if decrypt(t, p, encrypted) == nil {
 		t.Fatal("Decrypt succeeded with a lost version")
@@ -95,19 +95,51 @@ func TestRollbackStopsEncryptUntilRestore(t *testing.T) {
 func TestRestartHonorsActivationDelay(t *testing.T) {
 	t.Parallel()
 	bao := testenv.OpenBao(t, framework.OpenBaoOptions{})
-	var elapsed atomic.Int64
-	proxy := startProxy(t, bao, func(r *http.Response) {
-		r.Header.Set("Date", time.Now().Add(time.Duration(elapsed.Load())).UTC().Format(http.TimeFormat))
-	})
 	_, err := bao.Rotate(t.Context(), bao.Key())
 	must.Succeed(t, err)
-	files := writeFiles(t, bao, memoryMode, proxy, fields{"rotation.activationDelay": "24h"})
 	for age, prefix := range map[time.Duration]string{65 * time.Second: "vault:v1:", 23 * time.Hour: "vault:v1:", 24 * time.Hour: "vault:v2:"} {
-		elapsed.Store(int64(age))
-		p := start(t, files)
+		p := start(t, writeFiles(t, bao, memoryMode, startClockProxy(t, bao, age)))
 		if got := waitForEncrypt(t, p).Ciphertext; !bytes.HasPrefix(got, []byte(prefix)) {
 			t.Errorf("%v after the rotation, the ciphertext starts with %.9s, want %s", age, got, prefix)
 		}
 		must.Succeed(t, p.Stop())
 	}
+}
+
+func TestMemoryModeRejectsDelayThatRestartWouldSkip(t *testing.T) {
+	t.Parallel()
+	bao := testenv.OpenBao(t, framework.OpenBaoOptions{})
+	files := writeFiles(t, bao, memoryMode, fields{"rotation.activationDelay": "1m"})
+	p, err := framework.StartProvider(t.Context(), framework.ProviderOptions{Files: files})
+	if err == nil {
+		p.Kill()
+		t.Fatal("the provider started")
+	}
+	if !strings.Contains(p.Logs(), "rotation.activationDelay") {
+		t.Errorf("the error does not name the field: %v", err)
+	}
+}
+
+func TestMemoryModeWarnsAboutMinimumAboveRetiredBefore(t *testing.T) {
+	t.Parallel()
+	bao := testenv.OpenBao(t, framework.OpenBaoOptions{})
+	assertWarning := func(want bool, overrides ...fields) {
+		t.Helper()
+		p := start(t, writeFiles(t, bao, overrides...))
+		waitForEncrypt(t, p)
+		must.Succeed(t, p.Stop()) // flushes the log
+		if got := strings.Contains(p.Logs(), "registry.versions_blocked"); got != want {
+			t.Errorf("with %v, warned = %t, want %t", overrides, got, want)
+		}
+	}
+	assertWarning(false, memoryMode)
+	for range 2 {
+		_, err := bao.Rotate(t.Context(), bao.Key())
+		must.Succeed(t, err)
+	}
+	must.Succeed(t, bao.ConfigureKey(t.Context(), bao.Key(), fields{"min_decryption_version": 3}))
+	assertWarning(true, memoryMode)
+	assertWarning(true, memoryMode, fields{"state.retiredBefore": 2})
+	assertWarning(false, memoryMode, fields{"state.retiredBefore": 3})
+	assertWarning(false) // a new node in file mode
 }
