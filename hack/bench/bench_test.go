@@ -3,9 +3,14 @@ package main
 import (
 	"encoding/json"
 	"os/exec"
+	"regexp"
+	"strings"
 	"testing"
+	"time"
 
+	"github.com/baokms/baokms/internal/provider/cli/benchmark"
 	"github.com/baokms/baokms/internal/provider/cli/output"
+	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/test/framework"
 	"github.com/baokms/baokms/test/framework/testenv"
 )
@@ -30,5 +35,25 @@ func TestBenchmarkCommandMeasuresRunningProvider(t *testing.T) {
 		if row.Socket.Calls == 0 || row.Operation != "status" && (row.Direct.Calls == 0 || row.Ratio == 0) {
 			t.Errorf("row has missing measurements: %+v", row)
 		}
+	}
+}
+
+func TestBenchReportsThresholdsOfContract(t *testing.T) {
+	b := &bench{dir: testenv.Dir(t), bao: testenv.OpenBao(t, framework.OpenBaoOptions{})}
+	p, err := b.startKMSServer(t.Context(), "provider", testenv.Binaries(t).Provider)
+	for _, cleanup := range b.cleanups {
+		t.Cleanup(func() { must.Succeed(t, cleanup()) })
+	}
+	must.Succeed(t, err)
+	must.Succeed(t, benchmark.Measure(t.Context(), []*benchmark.Series{p.status, p.decrypt[singleCaller]}, 1, time.Millisecond, nil))
+	var out strings.Builder
+	must.Succeed(t, printThresholds(&out, p))
+	for name, limit := range map[string]string{"Status p99": "5", "Encrypt p95": "100", "Encrypt p99": "250", "Decrypt p95": "10", "Decrypt p99": "50"} {
+		if !regexp.MustCompile(name + ` +\d+ +[\d.]+ +` + limit + ` `).MatchString(out.String()) {
+			t.Errorf("no row shows %s beside its threshold of %s ms:\n%s", name, limit, &out)
+		}
+	}
+	if requests, err := b.countStatusRequests(t.Context(), p); err != nil || requests != 0 {
+		t.Errorf("Status caused %d OpenBao requests with error %v, want none", requests, err)
 	}
 }

@@ -113,7 +113,7 @@ func benchmarkProvider(ctx context.Context, out io.Writer, baselineBinary string
 		return err
 	}
 	defer direct.Close()
-	b.direct = newMeasuredServer(direct, 0)
+	b.direct = newMeasuredServer(direct, "", 0)
 	return b.runMeasurements(ctx, out, roundDuration)
 }
 
@@ -148,5 +148,5 @@ func (b *bench) startKMSServer(ctx context.Context, name, binary string) (*measu
 		return nil, err
 	}
 	b.cleanups = append(b.cleanups, func() error { client.Close(); return nil })
-	return newMeasuredServer(client, p.Pid()), nil
+	return newMeasuredServer(client, binary, p.Pid()), nil
 }

@@ -23,14 +23,18 @@ const (
 // measuredServer holds the measurements of one server.
 type measuredServer struct {
 	*benchmark.Target
-	pid int // 0 for direct Transit requests
+	// binary and pid are empty for direct Transit requests.
+	binary string
+	pid    int
 	// encrypt and decrypt are keyed by the number of callers.
 	encrypt, decrypt map[int]*benchmark.Series
 	status           *benchmark.Series // nil for direct Transit requests
 }
 
-func newMeasuredServer(client *benchmark.Target, pid int) *measuredServer {
-	s := &measuredServer{Target: client, pid: pid, encrypt: map[int]*benchmark.Series{}, decrypt: map[int]*benchmark.Series{}}
+func newMeasuredServer(client *benchmark.Target, binary string, pid int) *measuredServer {
+	s := &measuredServer{
+		Target: client, binary: binary, pid: pid, encrypt: map[int]*benchmark.Series{}, decrypt: map[int]*benchmark.Series{},
+	}
 	for _, n := range []int{singleCaller, manyCallers} {
 		s.encrypt[n], s.decrypt[n] = client.Encrypt(seedSize, n), client.Decrypt(seedSize, n)
 	}
@@ -90,11 +94,22 @@ func (b *bench) printComparison(ctx context.Context, out io.Writer, p *measuredS
 	printRow("latency added to Encrypt / no-op call", addedLatency(p.encrypt, b.direct.encrypt, b.noop.encrypt), "at most 2, goal 1.3")
 	printRow("latency added to Decrypt / no-op call", addedLatency(p.decrypt, b.direct.decrypt, b.noop.decrypt), "at most 2, goal 1.3")
 	printRow("Status / no-op server, 16 callers", p.status.Ratio(b.noop.status), "at least 0.9, goal 1")
+	requests, err := b.countStatusRequests(ctx, p)
+	if err != nil {
+		return fmt.Errorf("counting the OpenBao requests of Status: %w", err)
+	}
+	printRow(fmt.Sprintf("OpenBao requests of %d Status calls", statusCalls), float64(requests), "must be 0")
+	// measureMemory adds calls to the series, so their latencies are evaluated first.
+	var thresholds strings.Builder
+	if err := printThresholds(&thresholds, p); err != nil {
+		return err
+	}
 	mib, err := measureMemory(ctx, p)
 	if err != nil {
 		return fmt.Errorf("measuring memory: %w", err)
 	}
 	printRow("resident MiB after 100,000 calls", mib, "below 30")
+	fmt.Fprintf(out, "\n%s, latency thresholds of the KMS v2 contract\n%s", p.Name, &thresholds)
 	return nil
 }
 

@@ -21,7 +21,7 @@ func (info callInfo) statusFailure(status int, body []byte) *fault.Error {
 		f.Err = ErrNoMount
 	case status == 400 && hasErrorText(body, textTooNew, textAboveLatest):
 		f.Err = ErrStaleServer
-	case status == 400 && hasErrorText(body, textDisallowed, textBelowMinimum):
+	case cause == fault.VersionBlocked, status == 400 && hasErrorText(body, textDisallowed):
 		f.Err = ErrBelowMinimum
 	case info.op == AppRoleLogin && hasErrorText(body, textNoSecretID):
 		f.Err = ErrInvalidSecretID
@@ -152,6 +152,8 @@ const (
 	textDenied = "1 error occurred:\n\t* permission denied"
 
 	textBelowMinimum = "requested version for encryption is less than the minimum encryption key version"
+	// Encrypt reports a version below min_decryption_version as missing.
+	textArchived = "no such key version"
 )
 
 var (
@@ -195,6 +197,8 @@ func classifyTransit(op Operation, body []byte) (cause fault.Cause, detail, next
 		return fault.CiphertextRejected, "the ciphertext was modified or belongs to another key or cluster", ""
 	case op == Encrypt && hasErrorText(body, textBelowMinimum):
 		return fault.VersionBlocked, "", "lower min_encryption_version, or wait until the pending version is promoted"
+	case op == Encrypt && hasErrorText(body, textArchived):
+		return fault.VersionBlocked, "", "lower min_decryption_version"
 	case op == Encrypt && hasErrorText(body, textAboveLatest):
 		return fault.RequestRejected, "the key version is newer than the latest version",
 			"check whether the server lags or was restored from an older backup"

@@ -38,6 +38,7 @@ func TestStatusFailures(t *testing.T) {
 		{
 			"encrypt below minimum", Encrypt, 400, "requested version for encryption is less than the minimum encryption key version", fault.VersionBlocked,
 		},
+		{"encrypt below decryption minimum", Encrypt, 400, "no such key version", fault.VersionBlocked},
 		{"ciphertext error on encrypt", Encrypt, 400, "invalid ciphertext: no prefix", fault.RequestRejected},
 		{"other 400", Decrypt, 400, canaryText, fault.RequestRejected},
 		{"405", Encrypt, 405, "unsupported operation", fault.RequestRejected},

@@ -64,12 +64,7 @@ func TestEncryptNamesMinimumThatTransitEnforces(t *testing.T) {
 		"min_decryption_version": {"min_encryption_version": 0, "min_decryption_version": 2},
 	} {
 		must.Succeed(t, bao.ConfigureKey(t.Context(), bao.Key(), minimums))
-		// The provider notices a blocked canary only when its last verification has expired.
-		poll.Until(t, "Encrypt to fail", func() bool {
-			_, err = encrypt(t, p)
-			return err != nil
-		})
-		if status.Code(err) != codes.FailedPrecondition || !strings.Contains(err.Error(), setting) {
+		if _, err := encrypt(t, p); status.Code(err) != codes.FailedPrecondition || !strings.Contains(err.Error(), setting) {
 			t.Errorf("Encrypt: %v, want FailedPrecondition and the name %s", err, setting)
 		}
 	}
