@@ -165,6 +165,7 @@ e2e-packaging:
 	cd hack/release && $(GO_TEST_SUITE) .
 e2e-vault:
 	BAOKMS_TEST_BACKEND=vault $(GO_TEST_SUITE) ./test/conformance
+	BAOKMS_TEST_BACKEND=vault $(GO_TEST_SUITE) -run '^TestInit' ./test/integration/setup
 e2e-hack:
 	$(GO_TEST_SUITE) -p 1 ./hack/demo/... ./hack/bench
 

@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -17,11 +18,15 @@ import (
 func (a *app) initCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "init NAME",
-		Short: "Generate the installation files for a control plane",
-		Long: `init generates the files for the cluster NAME in a directory of the same name:
-the provider configuration, an OpenBao setup script, and one bundle per
-control-plane node, with that node's client certificate. It is non-interactive
-and makes no network requests.
+		Short: "Configure OpenBao and generate the files for a control plane",
+		Long: `init creates the Transit key, policy and role of the cluster NAME in OpenBao or
+Vault, and pins the key. In a directory of the same name, it generates the
+provider configuration and one bundle per control-plane node.
+
+It uses the token of 'bao login' or $BAO_TOKEN. In the first run, $BAO_ADDR,
+$BAO_CACERT and $BAO_NAMESPACE are defaults. If another team administers
+OpenBao, --dry-run prints the commands for them, and the same command without
+--dry-run then finishes with a node's credential.
 
 NAME determines the identity, which is bound to all encrypted data and can never
 change. Each cluster that uses the same OpenBao needs its own name.
@@ -41,13 +46,13 @@ before the first run, as described in docs/reference/init.md.`,
 		Args: cobra.MaximumNArgs(1),
 	}
 	o := setup.Defaults()
-	o.Build = version.Get()
+	o.Build, o.Environment = version.Get(), a.getenv
 	cmd.Flags().SortFlags = false // keep the flags grouped by topic
 	for _, f := range o.Flags() {
 		addFlag(cmd, f)
 	}
 	format := cli.AddOutputFlag(cmd)
-	cmd.RunE = func(_ *cobra.Command, args []string) error {
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if len(args) == 0 {
 			return cli.UsageError("a cluster name is required, for example: init workload-a")
 		}
@@ -57,19 +62,18 @@ before the first run, as described in docs/reference/init.md.`,
 				o.ExplicitFlags = append(o.ExplicitFlags, f.Name)
 			}
 		}
-		r, err := setup.Init(o)
-		if err != nil {
-			return initError(err)
+		r, err := setup.Init(cmd.Context(), o)
+		if r != nil {
+			if writeErr := a.writeInitReport(r, *format, o.DryRun); writeErr != nil && err == nil {
+				return fmt.Errorf("init finished, but writing its report failed: %w", writeErr)
+			}
 		}
-		if err := a.writeInitReport(r, *format); err != nil {
-			return fmt.Errorf("init finished, but writing its report failed: %w", err)
-		}
-		return nil
+		return initError(err)
 	}
 	return cmd
 }
 
-// initError attaches the exit code to an error from package setup.
+// initError attaches the exit code to an error from package setup. It returns nil for nil.
 func initError(err error) error {
 	if _, ok := errors.AsType[*setup.FlagError](err); ok {
 		return cli.Exit(cli.ExitUsage, err)
@@ -80,11 +84,20 @@ func initError(err error) error {
 	return runtimeError(err)
 }
 
-func (a *app) writeInitReport(r *output.Report, format string) error {
+// writeInitReport prints r. As text, a dry run writes only the commands to standard output, so that
+// they can be redirected to a file.
+func (a *app) writeInitReport(r *output.Report, format string, isDryRun bool) error {
 	if format == cli.JSON {
 		return cli.WriteJSON(a.stdout, r)
 	}
-	return output.WriteText(a.stdout, r, cli.TextStyle(a.stdout, a.getenv))
+	w := a.stdout
+	if isDryRun {
+		if _, err := io.WriteString(a.stdout, r.OpenBao.Script); err != nil {
+			return err
+		}
+		w = a.stderr
+	}
+	return output.WriteText(w, r, cli.TextStyle(w, a.getenv))
 }
 
 // addFlag registers f on cmd, with shell completion where applicable.

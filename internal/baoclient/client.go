@@ -15,6 +15,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"net/url"
 	"strings"
 	"time"
 
@@ -36,6 +37,10 @@ type Options struct {
 	// the host in Address.
 	RootCAs    *x509.CertPool
 	ServerName string
+	// ClientCertificate is presented to a server that asks for one, if it is not nil.
+	ClientCertificate *tls.Certificate
+	// Proxy selects a proxy as in http.Transport. By default there is none.
+	Proxy func(*http.Request) (*url.URL, error)
 	// Dial replaces the default dialer if it is not nil.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 	// Timeout limits each request except the transfer of a Raft snapshot. Zero means no limit.
@@ -54,10 +59,17 @@ func New(o Options) (*api.Client, error) {
 		return nil, fmt.Errorf("the OpenBao address %q does not start with %s; check the server's api_addr", o.Address, scheme)
 	}
 	transport := &http.Transport{
+		Proxy:               o.Proxy,
 		DialContext:         o.Dial,
 		DisableKeepAlives:   true,
 		TLSHandshakeTimeout: tlsHandshakeTimeout,
 		TLSClientConfig:     &tls.Config{RootCAs: o.RootCAs, ServerName: o.ServerName, MinVersion: tls.VersionTLS12},
+	}
+	if o.ClientCertificate != nil {
+		// The cert auth method's CAs are not among those that the listener advertises.
+		transport.TLSClientConfig.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
+			return o.ClientCertificate, nil
+		}
 	}
 	return api.NewClient(&api.Config{
 		Address:            o.Address,

@@ -2,11 +2,15 @@ package setup
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
+
+	"go.yaml.in/yaml/v3"
 
 	"github.com/baokms/baokms/internal/provider/cli/output"
 	"github.com/baokms/baokms/internal/provider/problem"
@@ -25,13 +29,16 @@ type file struct {
 type directory struct {
 	path string
 	// files holds the existing files that match reusedFiles, by relative path.
-	files map[string][]byte
+	files      map[string][]byte
+	hasBundles bool
+	// written holds the names of the files that this run has changed.
+	written []string
 }
 
 // reusedFiles are the patterns of the files that a later run reads.
 var reusedFiles = []string{
 	settingsFile, configFile, planFile, gitignoreFile, clientCAFile, clientCAKeyFile, migrateFromFile, talosConfigFile,
-	credentialDir + "/*/*",
+	issuerFile, intentFile, credentialDir + "/*/*",
 }
 
 // readDirectory returns a *FlagError unless path is absent, empty or the output of an earlier run.
@@ -62,7 +69,10 @@ func readDirectory(path string) (*directory, error) {
 			}
 		}
 	}
-	if len(entries) > 0 && !d.has(settingsFile) && !d.has(configFile) {
+	d.hasBundles = slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return filepath.Ext(e.Name()) == ".tar" })
+	// A first run that was interrupted before it recorded its intent leaves only that file's directory.
+	isInterrupted := d.has(intentFile) || len(d.files) == 0 && len(entries) == 1 && entries[0].Name() == filepath.Dir(intentFile)
+	if len(entries) > 0 && !d.has(settingsFile) && !d.has(configFile) && !isInterrupted {
 		return nil, newFlagError("dir", fmt.Sprintf("is not empty: it contains %q", entries[0].Name()), fix)
 	}
 	return d, nil
@@ -80,27 +90,71 @@ func (d *directory) keepExisting(name string, initial []byte) []byte {
 	return initial
 }
 
-// writeFiles writes the changed files in order, and returns their report entries. Each write is
-// atomic, so an interrupted run can be repeated.
-func (d *directory) writeFiles(files []file) (entries []output.File, err error) {
+// isNew reports whether the directory has at most the inputs of a first run.
+func (d *directory) isNew() bool {
+	var settings map[string]any
+	_ = yaml.Unmarshal(d.files[settingsFile], &settings) // loadSettings reports invalid YAML
+	return settings[recordedKey] == nil && !d.has(configFile) && !d.has(intentFile) && !d.hasBundles
+}
+
+// writeFiles writes the changed files in order. Each write is atomic and durable, so an interrupted
+// run can be repeated.
+func (d *directory) writeFiles(ctx context.Context, files []file) error {
 	if err := d.checkWritable(files); err != nil {
-		return nil, err
+		return err
 	}
 	for _, f := range files {
-		existing, err := os.ReadFile(d.join(f.name))
-		changed := err != nil || !bytes.Equal(existing, f.content)
-		if changed {
-			if err := replaceFile(d.join(f.name), f.content, f.mode); err != nil {
-				return nil, &problem.Error{
-					Summary: d.join(f.name) + " cannot be written", NextStep: "use a writable directory on a disk with free space", Err: err,
-				}
-			}
+		if err := checkInterrupted(ctx); err != nil {
+			return err
 		}
-		if f.purpose != "" {
-			entries = append(entries, output.File{Name: f.name, Changed: changed, Purpose: f.purpose})
+		if err := d.writeFile(f); err != nil {
+			return err
 		}
 	}
-	return entries, nil
+	return checkInterrupted(ctx)
+}
+
+func checkInterrupted(ctx context.Context) error {
+	if err := ctx.Err(); err != nil {
+		return &problem.Error{Summary: "init was interrupted", NextStep: "run the same command again to continue", Err: err}
+	}
+	return nil
+}
+
+func (d *directory) writeFile(f file) error {
+	if existing, err := os.ReadFile(d.join(f.name)); err == nil && bytes.Equal(existing, f.content) {
+		return nil
+	}
+	if err := replaceFile(d.join(f.name), f.content, f.mode); err != nil {
+		return &problem.Error{
+			Summary: d.join(f.name) + " cannot be written", NextStep: "use a writable directory on a disk with free space", Err: err,
+		}
+	}
+	d.written = append(d.written, f.name)
+	return nil
+}
+
+// describeFiles returns the report entries of files.
+func (d *directory) describeFiles(files []file) (entries []output.File) {
+	for _, f := range files {
+		if f.purpose != "" {
+			entries = append(entries, output.File{Name: f.name, Changed: slices.Contains(d.written, f.name), Purpose: f.purpose})
+		}
+	}
+	return entries
+}
+
+// removeNodes deletes the bundles and credentials of the entries that are node names.
+func (d *directory) removeNodes(entries []string) error {
+	for _, node := range entries {
+		if !nameSyntax.MatchString(node) {
+			continue
+		}
+		if err := errors.Join(os.RemoveAll(d.join(node+".tar")), os.RemoveAll(d.join(credentialFile(node, "")))); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func replaceFile(path string, content []byte, mode fs.FileMode) error {
@@ -116,5 +170,12 @@ func replaceFile(path string, content []byte, mode fs.FileMode) error {
 	if err := errors.Join(err, temporary.Chmod(mode), temporary.Sync(), temporary.Close()); err != nil {
 		return err
 	}
-	return os.Rename(temporary.Name(), path)
+	if err := os.Rename(temporary.Name(), path); err != nil {
+		return err
+	}
+	parent, err := os.Open(filepath.Dir(path))
+	if err != nil {
+		return err
+	}
+	return errors.Join(parent.Sync(), parent.Close())
 }

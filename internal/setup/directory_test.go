@@ -23,14 +23,14 @@ func TestUnusableDirectoryIsFlagError(t *testing.T) {
 		}
 		o := exampleOptions()
 		o.Dir = filepath.Join(dir, name)
-		if _, err := Init(o); !isDirFlagError(err) {
+		if _, err := initWithoutOpenBao(o); !isDirFlagError(err) {
 			t.Errorf("%s: error = %v, want a FlagError for --dir", name, err)
 		}
 	}
 	// An operating system error is not a usage error.
 	o := exampleOptions()
 	o.Dir = "/sys/output"
-	if _, err := Init(o); err == nil || errors.As(err, new(*FlagError)) || !strings.Contains(err.Error(), o.Dir) {
+	if _, err := initWithoutOpenBao(o); err == nil || errors.As(err, new(*FlagError)) || !strings.Contains(err.Error(), o.Dir) {
 		t.Errorf("error = %v, want an I/O error that includes the path", err)
 	}
 }
@@ -78,7 +78,7 @@ func TestDirectoryMustBePrintable(t *testing.T) {
 	}
 	plain := exampleOptions()
 	plain.Dir = filepath.Join(parent, "it's größer")
-	if _, err := Init(plain); err != nil {
+	if _, err := initWithoutOpenBao(plain); err != nil {
 		t.Error(err)
 	}
 }

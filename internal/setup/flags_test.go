@@ -55,7 +55,7 @@ func requireFlagProblems(t *testing.T, o Options) map[string]config.Problem {
 	if o.Dir == "" {
 		o.Dir = filepath.Join(parent, "output")
 	}
-	r, err := Init(o)
+	r, err := initWithoutOpenBao(o)
 	var e *FlagError
 	if !errors.As(err, &e) || r != nil {
 		t.Fatalf("got %v, %v, want a FlagError", r, err)
@@ -240,7 +240,7 @@ func TestErrorsDoNotLeakValues(t *testing.T) {
 		f := stringFlags(&o)[i]
 		*f.Value.(*string) = token
 		o.Dir = filepath.Join(t.TempDir(), "output")
-		_, err := Init(o)
+		_, err := initWithoutOpenBao(o)
 		if err == nil {
 			t.Errorf("--%s accepted a control character", f.Name)
 		}

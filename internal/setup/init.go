@@ -2,8 +2,10 @@ package setup
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"maps"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -13,14 +15,54 @@ import (
 
 	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/bundle"
+	"github.com/baokms/baokms/internal/identity"
 	"github.com/baokms/baokms/internal/provider/cli/output"
 	"github.com/baokms/baokms/internal/provider/config"
+	"github.com/baokms/baokms/internal/setup/provision"
 )
 
-// Init creates or updates the output directory, and returns a report with the next steps
-// (docs/design/config-and-cli.md). It returns a *FlagError if the options are invalid or conflict
-// with the directory, and a *config.Error if the directory's config.yaml is invalid.
-func Init(o Options) (*output.Report, error) {
+// Init configures OpenBao, creates or updates the output directory, and returns a report with the
+// next steps (docs/design/init.md). It returns a *FlagError if the options are invalid or conflict with
+// the directory, and a *config.Error if the directory's config.yaml is invalid. With any other error,
+// the report is nil unless it has changes or warnings to show.
+func Init(ctx context.Context, o Options) (*output.Report, error) {
+	r, err := newRun(o)
+	if err != nil {
+		return nil, err
+	}
+	if r.DryRun {
+		err = r.printCommands(ctx)
+	} else {
+		var pin identity.Pin
+		if pin, err = r.configureOpenBao(ctx); err == nil {
+			err = r.finish(ctx, pin)
+		}
+	}
+	if err != nil {
+		if len(r.report.OpenBao.Changes)+len(r.report.Warnings) == 0 {
+			return nil, err
+		}
+		r.report.Result, r.report.Files, r.report.Next = report.Fail, nil, nil
+	}
+	return r.report, err
+}
+
+// run holds the state of one call of Init.
+type run struct {
+	*cluster
+	dir *directory
+	// isNew is the result of dir.isNew before the first write.
+	isNew bool
+	// files holds the generated files other than the bundles, in the order in which to write them.
+	files []file
+	spec  *provision.Spec
+	// cli is the server's command-line client.
+	cli    string
+	report *output.Report
+}
+
+// newRun validates the options and the directory, and generates the files in memory.
+func newRun(o Options) (*run, error) {
 	if err := cmp.Or(o.validateName(), o.validateEncoding()); err != nil {
 		return nil, err
 	}
@@ -32,25 +74,88 @@ func Init(o Options) (*output.Report, error) {
 	if err != nil {
 		return nil, err
 	}
+	given := o
 	if o, err = o.withSavedOptions(dir); err != nil {
 		return nil, err
 	}
-	c, err := newCluster(o)
+	if o, err = o.withEnvironment(dir).withRemovals(given); err != nil {
+		return nil, err
+	}
+	r := &run{dir: dir, isNew: dir.isNew(), cli: "bao"}
+	if r.cluster, err = newCluster(o); err != nil {
+		return nil, err
+	}
+	if r.files, err = r.generateFiles(dir, time.Now()); err != nil {
+		return nil, err
+	}
+	// A bundle that cannot be written must stop the run before OpenBao changes.
+	archives, _, err := r.generateBundles(r.contents())
 	if err != nil {
 		return nil, err
 	}
-	files, bundles, err := c.generateFiles(dir, time.Now())
+	if err := dir.checkWritable(slices.Concat(r.files, archives)); err != nil {
+		return nil, err
+	}
+	r.spec = r.newSpec(r.contents(), dir.readIntent())
+	r.report = &output.Report{
+		Provider: &report.Provider{Name: r.ProviderName, Version: r.Build.Version, Fingerprint: r.config.Fingerprint()},
+		OpenBao:  &output.OpenBao{Namespace: r.Namespace, Changes: []output.OpenBaoChange{}},
+		Warnings: r.describeIgnoredEnvironment(),
+	}
+	r.report.Finalize(output.KindInit)
+	return r, nil
+}
+
+// contents returns the directory's files by name, as they are after this run.
+func (r *run) contents() map[string][]byte {
+	contents := maps.Clone(r.dir.files)
+	for _, f := range r.files {
+		contents[f.name] = f.content
+	}
+	return contents
+}
+
+func (r *run) warn(warnings ...string) { r.report.Warnings = append(r.report.Warnings, warnings...) }
+
+// saveFiles writes the selected files. In a new directory the intent comes first, because a
+// configuration without an intent or a pin marks the directory as in use.
+func (r *run) saveFiles(ctx context.Context, isSelected func(file) bool) error {
+	files := slices.DeleteFunc(slices.Clone(r.files), func(f file) bool { return !isSelected(f) })
+	if r.isNew {
+		files = slices.Insert(files, 0, file{intentFile, 0o600, "", []byte(r.spec.Intent.Mark + "\n")})
+	}
+	err := r.dir.writeFiles(ctx, files)
+	r.report.Files = r.dir.describeFiles(files)
+	return err
+}
+
+// finish records the pin and writes the bundles. They come last, so that they never contain an
+// identity, a pin or a credential that was not saved.
+func (r *run) finish(ctx context.Context, pin identity.Pin) (err error) {
+	previous := r.config.Pin()
+	if r.configText, err = setPin(r.configText, pin); err != nil {
+		return err
+	}
+	if previous.IsComplete() && previous != pin {
+		r.warn("The pin has changed. Install the new bundles on all nodes, and replace every stored copy of the old ones")
+	}
+	archives, bundles, err := r.generateBundles(r.contents())
 	if err != nil {
-		return nil, err
+		return err
 	}
-	r := &output.Report{
-		Provider: &report.Provider{Name: c.ProviderName, Version: c.Build.Version, Fingerprint: c.config.Fingerprint()},
-		Next:     c.nextSteps(dir, bundles),
+	r.files[slices.IndexFunc(r.files, func(f file) bool { return f.name == configFile })].content = r.configText
+	r.files = append(r.files, archives...)
+	if err := r.saveFiles(ctx, func(file) bool { return true }); err != nil {
+		return err
 	}
-	if r.Files, err = dir.writeFiles(files); err != nil {
-		return nil, err
+	if r.isNew || r.dir.has(intentFile) || previous != pin {
+		r.report.Next = []output.Step{r.snapshotStep()}
 	}
-	return r.Finalize(output.KindInit), nil
+	r.report.Next = append(r.report.Next, r.nextSteps(r.dir, bundles)...)
+	if err := r.dir.removeNodes(r.Remove); err != nil {
+		return err
+	}
+	return os.RemoveAll(r.dir.join(intentFile))
 }
 
 // cluster holds the validated, defaulted options and the content of the files that they refer to.
@@ -88,23 +193,19 @@ func (c *cluster) renderConfig(fingerprint string) (err error) {
 	return err
 }
 
-// generateFiles returns the files of the output directory in the order in which to write them.
-// Bundles come last, so that they never contain an identity or a credential that was not saved.
-func (c *cluster) generateFiles(dir *directory, now time.Time) (files []file, bundles []*bundle.Bundle, err error) {
-	if files, err = c.generateSharedFiles(dir); err != nil {
-		return nil, nil, err
+// generateFiles returns the files other than the bundles, in the order in which to write them.
+func (c *cluster) generateFiles(dir *directory, now time.Time) ([]file, error) {
+	files, err := c.generateSharedFiles(dir)
+	if err != nil || !c.issuesCertificates() {
+		return files, err
 	}
-	if c.issuesCertificates() {
-		certificates, err := c.ensureCertificates(dir, now)
-		if err != nil {
-			return nil, nil, err
-		}
-		files = append(files, certificates...)
-	}
-	contents := maps.Clone(dir.files)
-	for _, f := range files {
-		contents[f.name] = f.content
-	}
+	certificates, err := c.ensureCertificates(dir, now)
+	return append(files, certificates...), err
+}
+
+// generateBundles returns each node's bundle and its archive. contents holds the directory's files by
+// name.
+func (c *cluster) generateBundles(contents map[string][]byte) (files []file, bundles []*bundle.Bundle, err error) {
 	for _, node := range c.Nodes {
 		b, err := c.buildBundle(node, contents)
 		if err != nil {
@@ -123,14 +224,12 @@ func (c *cluster) generateFiles(dir *directory, now time.Time) (files []file, bu
 // generateSharedFiles returns the files that do not depend on a node.
 func (c *cluster) generateSharedFiles(dir *directory) ([]file, error) {
 	settings, settingsErr := marshalSettings(c.saved.settings.text, c.savedSettings(c.config))
-	script, scriptErr := RenderOpenBaoScript(c.config, c.scriptOptions())
 	plan, planErr := c.renderPlan()
 	files := []file{
 		{configFile, 0o640, "provider configuration and permanent identity", c.configText},
 		{gitignoreFile, 0o644, "", dir.keepExisting(gitignoreFile, []byte(gitignore))},
 		{caFile, 0o644, "", c.serverCA},
 		{planFile, 0o644, "KMSRotationPlan for the optional manager", dir.keepExisting(planFile, plan)},
-		{setupFile, 0o644, "creates the key, policy and role", []byte(script)},
 	}
 	if c.MigrateFrom != "" {
 		if dir.has(migrateFromFile) && !slices.Equal(dir.files[migrateFromFile], c.source.content) {
@@ -144,7 +243,7 @@ func (c *cluster) generateSharedFiles(dir *directory) ([]file, error) {
 	}
 	// The settings come last, because they refer to the copies and omit what moved to the configuration.
 	files = append(files, file{settingsFile, 0o644, "settings for later runs", settings})
-	return files, cmp.Or(settingsErr, scriptErr, planErr)
+	return files, cmp.Or(settingsErr, planErr)
 }
 
 func (c *cluster) renderPlan() ([]byte, error) {
@@ -184,10 +283,7 @@ func (o *Options) validateEncoding() error {
 func isUnprintable(r rune) bool { return !unicode.IsPrint(r) }
 
 func (c *cluster) nextSteps(dir *directory, bundles []*bundle.Bundle) []output.Step {
-	steps := []output.Step{{
-		Text:     "Log in to " + scriptDialects[c.Backend].Product + " as an administrator, and run the setup script",
-		Commands: []string{"sh -e " + shellQuote(dir.join(setupFile))},
-	}}
+	var steps []output.Step
 	if slices.ContainsFunc(bundles, func(b *bundle.Bundle) bool { return len(b.ExternalFiles) > 0 }) {
 		steps = append(steps, output.Step{Text: fmt.Sprintf("Some bundles have no credential. Provide it on each node, or run init again "+
 			"when it is in %s/NODE. See %sinstall/credentials.md", credentialDir, docsURL)})

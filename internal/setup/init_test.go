@@ -62,7 +62,7 @@ func minimalOptions(t *testing.T, nodes ...string) Options {
 
 func runInit(t *testing.T, o Options) *output.Report {
 	t.Helper()
-	r, err := Init(o)
+	r, err := initWithoutOpenBao(o)
 	must.Succeed(t, err)
 	return r
 }
@@ -162,8 +162,8 @@ func TestRerunKeepsEditsAndAddsNodes(t *testing.T) {
 		}
 	}
 	files := readTree(t, o.Dir)
-	if files[planFile] != "edited plan" || !strings.Contains(files[setupFile], ":8300") {
-		t.Errorf("an edit was lost:\n%s\n%s", files[planFile], files[setupFile])
+	if files[planFile] != "edited plan" {
+		t.Errorf("an edit was lost:\n%s", files[planFile])
 	}
 }
 
@@ -212,7 +212,7 @@ func TestInitAdoptsConfigurationFromNode(t *testing.T) {
 func TestInterruptedRunCanBeRepeated(t *testing.T) {
 	c, err := newCluster(minimalOptions(t, "cp-1"))
 	must.Succeed(t, err)
-	files, _, err := c.generateFiles(&directory{files: map[string][]byte{}}, time.Now())
+	files, err := c.generateFiles(&directory{files: map[string][]byte{}}, time.Now())
 	must.Succeed(t, err)
 	for written := range files {
 		o := minimalOptions(t, "cp-1")

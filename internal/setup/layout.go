@@ -42,7 +42,7 @@ const (
 	configFile      = bundle.ConfigFile
 	settingsFile    = "init.yaml"
 	planFile        = "plan.yaml"
-	setupFile       = "openbao.sh"
+	issuerFile      = "issuer.pem"
 	caFile          = "ca.pem"
 	clientCAFile    = "client-ca.pem"
 	gitignoreFile   = ".gitignore"
@@ -50,6 +50,9 @@ const (
 	migrateFromFile = "private/migrate-from.yaml"
 	talosConfigFile = "private/talos-config.yaml"
 	credentialDir   = "private/nodes"
+	// intentFile exists from the first write to a new directory until its bundles are written. It holds
+	// the creator mark, if any. Git ignores it, so that a clone never creates a key.
+	intentFile = "private/key-intent"
 )
 
 // gitignore lists the public files, so that the files of an extracted bundle are also ignored.
@@ -61,7 +64,6 @@ const gitignore = `# Bundles and private/ contain credentials. Only the followin
 !/config.yaml
 !/init.yaml
 !/issuer.pem
-!/openbao.sh
 !/plan.yaml
 `
 

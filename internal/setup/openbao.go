@@ -1,182 +1,217 @@
 package setup
 
 import (
+	"bytes"
 	"cmp"
-	"net/netip"
-	"regexp"
+	"context"
+	"fmt"
+	"slices"
 	"strings"
 
-	"github.com/baokms/baokms/internal/policy"
-	"github.com/baokms/baokms/internal/provider/auth"
-	"github.com/baokms/baokms/internal/provider/config"
+	"github.com/baokms/baokms/internal/identity"
+	"github.com/baokms/baokms/internal/provider/cli/output"
+	"github.com/baokms/baokms/internal/setup/provision"
 )
 
-// Values of Options.Backend and ScriptOptions.Backend. They affect only the setup script.
-const (
-	OpenBao = "openbao"
-	Vault   = "vault"
-)
-
-// scriptDialect holds the names in the setup script that depend on the backend.
-type scriptDialect struct{ Product, CLI, EnvPrefix string }
-
-var scriptDialects = map[string]scriptDialect{
-	OpenBao: {Product: "OpenBao", CLI: "bao", EnvPrefix: "BAO"},
-	Vault:   {Product: "Vault", CLI: "vault", EnvPrefix: "VAULT"},
-}
-
-// ScriptOptions holds the inputs of the setup script that are not in the provider configuration.
-type ScriptOptions struct {
-	// Backend is OpenBao, the default, or Vault.
-	Backend string
-	// CommonNames lists the client certificates that may log in, for the cert auth method.
-	CommonNames []string
-	// Nodes lists the nodes that get their own AppRole SecretID. If it is empty, they share one.
-	Nodes []string
-	// BoundCIDRs lists the source addresses or CIDR blocks that may log in and use a token. If it is
-	// empty, the script does not set the role's binding.
-	BoundCIDRs []string
-}
-
-// RenderOpenBaoScript returns an idempotent shell script that creates the Transit mount and key,
-// the policy, the auth method and the role for the configuration.
-//
-// It rejects values that the script cannot express safely, with a *FlagError for o and a
-// *config.Error for configuration fields.
-func RenderOpenBaoScript(c *config.Config, o ScriptOptions) (string, error) {
-	dialect, ok := scriptDialects[cmp.Or(o.Backend, OpenBao)]
-	if !ok {
-		return "", newFlagError("backend", "must be one of openbao, vault", "use a supported value")
+// withEnvironment returns o with the server that the bao CLI would use, for the values that are unset.
+// It applies only to the first run. Afterward, the configuration alone names the server.
+func (o Options) withEnvironment(dir *directory) Options {
+	if dir.has(configFile) {
+		return o
 	}
-	cidrs, err := formatCIDRs(o.BoundCIDRs)
+	address := o.environmentAddress()
+	o.Address, o.CA = cmp.Or(o.Address, address), cmp.Or(o.CA, o.Environment.Variable("CACERT"))
+	if !o.saved.settings.has("namespace") {
+		o.Namespace = cmp.Or(o.Namespace, o.environmentNamespace())
+	}
+	if o.Address == address && !o.saved.settings.has("tls-server-name") {
+		o.TLSServerName = cmp.Or(o.TLSServerName, o.Environment.Variable("TLS_SERVER_NAME"))
+	}
+	return o
+}
+
+func (o *Options) environmentAddress() string {
+	return strings.TrimSuffix(o.Environment.Variable("ADDR"), "/")
+}
+
+func (o *Options) environmentNamespace() string {
+	return strings.Trim(o.Environment.Variable("NAMESPACE"), "/")
+}
+
+// describeIgnoredEnvironment returns a warning for each variable that names another server.
+func (o *Options) describeIgnoredEnvironment() (warnings []string) {
+	if address := o.environmentAddress(); address != "" && !slices.Contains(o.addresses(), address) {
+		warnings = append(warnings, fmt.Sprintf("The environment names the server %s, but this cluster uses %s", address, o.Address))
+	}
+	if namespace := o.environmentNamespace(); namespace != "" && namespace != o.Namespace {
+		warnings = append(warnings,
+			fmt.Sprintf("The environment names the namespace %s, but this cluster uses %s", namespace, cmp.Or(o.Namespace, "the root namespace")))
+	}
+	return warnings
+}
+
+// newSpec returns what the cluster needs in OpenBao. contents holds the directory's files by name,
+// including those that this run has generated.
+func (c *cluster) newSpec(contents map[string][]byte, intent *provision.Intent) *provision.Spec {
+	describeNodes := func(names []string) (nodes []provision.Node) {
+		for _, name := range names {
+			secret := map[string]string{"cert": keyFile, "jwt": jwtFile, "approle": secretIDFile}[c.AuthMethod]
+			nodes = append(nodes, provision.Node{
+				Name: name, Secret: contents[credentialFile(name, secret)], Certificate: contents[credentialFile(name, certFile)],
+			})
+		}
+		return nodes
+	}
+	return &provision.Spec{
+		Config: c.config, ServerCA: c.serverCA,
+		Intent: intent, UseExistingKey: c.UseExistingKey, Repin: c.Repin,
+		Nodes: describeNodes(c.Nodes), RemovedNodes: describeNodes(c.Remove),
+		Names: c.commonNames(), CIDRs: c.BoundCIDRs, Remove: c.Remove,
+		ClientCA: contents[clientCAFile], AddClientCA: c.addClientCA, IssuerKeys: contents[issuerFile],
+	}
+}
+
+// configureOpenBao changes OpenBao as an administrator, or without a token only verifies it as a node.
+// It returns the pin for the bundles. A refusal leaves both OpenBao and the directory unchanged.
+func (r *run) configureOpenBao(ctx context.Context) (identity.Pin, error) {
+	token, err := r.Environment.Token(ctx)
 	if err != nil {
-		return "", err
+		return identity.Pin{}, err
 	}
-	v := struct {
-		*config.Config
-		scriptDialect
-		// Mount is the auth method's mount path without the auth/ prefix.
-		Mount, Role string
-		// CommonNames and BoundCIDRs are comma-separated lists.
-		CommonNames, BoundCIDRs string
-		Nodes                   []string
-		// Policy is the policy in HCL. PolicyName is derived from the key path, so that two control
-		// planes cannot share a policy by accident. OpenBao lowercases policy names.
-		Policy, PolicyName string
-	}{
-		Config: c, scriptDialect: dialect, CommonNames: strings.Join(o.CommonNames, ","), Nodes: o.Nodes, BoundCIDRs: cidrs,
-		Policy:     policy.Render(c.Transit.MountPath, c.Transit.KeyName),
-		PolicyName: strings.ToLower(c.Transit.MountPath + "/" + c.Transit.KeyName),
+	server, err := r.connect(ctx, token)
+	if err != nil {
+		return identity.Pin{}, err
 	}
-	var p scriptProblems
-	if strings.HasPrefix(c.Transit.MountPath, "-") {
-		p.add("transit.mountPath", "begins with -, which the bao CLI interprets as a flag", "mount the engine at another path")
+	if token == "" {
+		verification, err := server.VerifyAsNode(ctx)
+		r.warn(verification.Warnings...)
+		return verification.Pin, err
 	}
-	if c.Auth.Namespace != "" && c.Auth.Namespace != c.OpenBao.Namespace {
-		p.add("auth.namespace", "differs from openbao.namespace, but the setup script supports only one namespace",
-			"create the auth method manually, with policy paths relative to its namespace")
+	state, err := server.Observe(ctx)
+	if err != nil {
+		return identity.Pin{}, err
 	}
-	if a := c.Auth.Cert; a != nil {
-		v.Mount, v.Role = a.MountPath, a.Name
-		p.checkRoleName("auth.cert.name", a.Name)
-		for name := range strings.SplitSeq(v.CommonNames, ",") { // an empty list yields an empty name
-			if text, fix := checkCommonName(name); text != "" {
-				return "", newFlagError("cert-common-name", text, fix)
-			}
+	plan, err := r.newPlan(state)
+	if err != nil {
+		return identity.Pin{}, err
+	}
+	// OpenBao must not depend on anything that is not saved. The settings of an established directory
+	// wait, so that they never omit a node that the role still admits.
+	err = r.saveFiles(ctx, func(f file) bool { return f.name != settingsFile || plan.Key != provision.VerifyKey })
+	if err != nil {
+		return identity.Pin{}, err
+	}
+	pin, completed, err := server.Apply(ctx, plan, r)
+	for i := range completed {
+		r.report.OpenBao.Changes[i].Applied = true
+	}
+	return pin, err
+}
+
+func (r *run) connect(ctx context.Context, token string) (*provision.Server, error) {
+	server, err := provision.Connect(ctx, r.spec, r.Environment, token)
+	if err != nil {
+		return nil, err
+	}
+	r.report.OpenBao.Address, r.cli = server.Address, server.CLI()
+	r.warn(server.Warnings...)
+	return server, nil
+}
+
+func (r *run) newPlan(state provision.State) (*provision.Plan, error) {
+	plan, err := provision.NewPlan(r.spec, state)
+	if err != nil {
+		return nil, err
+	}
+	r.warn(plan.Warnings...)
+	for _, change := range plan.Changes {
+		r.report.OpenBao.Changes = append(r.report.OpenBao.Changes, output.OpenBaoChange{Summary: change.Summary, Path: change.Path})
+	}
+	return plan, nil
+}
+
+// printCommands adds the commands of a dry run to the report, and saves what they depend on.
+func (r *run) printCommands(ctx context.Context) error {
+	state, err := r.observeIfPossible(ctx)
+	if err != nil {
+		return err
+	}
+	plan, err := r.newPlan(state)
+	if err != nil {
+		return err
+	}
+	// A repeated dry run keeps the mark, because the first commands may have been handed over.
+	needsMark := plan.Key == provision.CreateKey && r.spec.Intent.Mark == ""
+	if r.isNew || needsMark || r.issuesCertificates() && !r.dir.has(clientCAKeyFile) {
+		if err := r.saveFiles(ctx, func(f file) bool { return !strings.HasPrefix(f.name, credentialDir) }); err != nil {
+			return err
 		}
 	}
-	if a := c.Auth.JWT; a != nil {
-		v.Mount, v.Role = a.MountPath, a.Role
-		p.checkRoleName("auth.jwt.role", a.Role)
-		p.checkLiteral("auth.jwt.expectedIssuer", a.ExpectedIssuer)
-		p.checkLiteral("auth.jwt.expectedSubject", a.ExpectedSubject)
-		if len(a.ExpectedAudience) == 0 {
-			p.add("auth.jwt.expectedAudience", emptyBinding, "use the value of the claim in the nodes' JWTs")
-		}
-		for _, audience := range a.ExpectedAudience {
-			if text, fix := checkListEntry(audience); text != "" {
-				p.add("auth.jwt.expectedAudience", text, fix)
-			}
+	if needsMark {
+		if err := r.SaveMark(provision.NewMark()); err != nil {
+			return err
 		}
 	}
-	if a := c.Auth.AppRole; a != nil {
-		v.Mount, v.Role = a.MountPath, a.RoleID
-		p.checkRoleName("auth.approle.roleId", a.RoleID)
+	r.report.OpenBao.Script, err = plan.Script(r.cli)
+	step := output.Step{Text: "Run the same command without --dry-run"}
+	if len(plan.Changes) > 0 {
+		r.report.Next = append(r.report.Next, output.Step{Text: "Have an administrator of OpenBao run the printed commands"})
+		step.Text += ". It needs no token if " + credentialDir + " has a node's credential, which init issues by default"
 	}
-	if len(p) > 0 {
-		return "", &config.Error{Problems: p}
-	}
-	v.Mount = strings.TrimPrefix(v.Mount, "auth/")
-	text, err := renderTemplate(setupFile, v)
-	return string(text), err
+	r.report.Next = append(r.report.Next, step)
+	return err
 }
 
-// scriptProblems collects the configuration values that the setup script cannot use.
-type scriptProblems []config.Problem
-
-func (p *scriptProblems) add(field, text, fix string) {
-	*p = append(*p, config.Problem{Field: field, Text: text, Fix: fix})
-}
-
-var (
-	roleSyntax      = regexp.MustCompile(`^[A-Za-z0-9_]([A-Za-z0-9_.-]*[A-Za-z0-9_])?$`)
-	listEntrySyntax = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._:/@+ -]*$`)
-)
-
-func (p *scriptProblems) checkRoleName(field, v string) {
-	if !roleSyntax.MatchString(v) {
-		p.add(field, "is not a valid OpenBao role name", "use only letters, digits, _, - and ., and do not start or end with - or .")
+// observeIfPossible returns the unknown state if there is no usable token or no reachable server.
+func (r *run) observeIfPossible(ctx context.Context) (state provision.State, err error) {
+	token, err := r.Environment.Token(ctx)
+	if err == nil && token == "" {
+		return state, nil
 	}
-}
-
-// emptyBinding describes a missing constraint, which would let other clients use the role.
-const emptyBinding = "is empty, which would make the role too permissive"
-
-// checkLiteral rejects empty values and values that make the bao CLI read a file or standard input.
-func (p *scriptProblems) checkLiteral(field, v string) {
-	switch {
-	case v == "":
-		p.add(field, emptyBinding, "use the value of the claim in the nodes' JWTs")
-	case strings.HasPrefix(v, "@"), strings.HasPrefix(v, `\`), v == "-":
-		p.add(field, "begins with a character that is special to the bao CLI", "create the role with the OpenBao API instead")
+	var server *provision.Server
+	if err == nil {
+		server, err = r.connect(ctx, token)
 	}
-}
-
-// checkListEntry rejects values that OpenBao would not interpret as exactly one literal list entry.
-func checkListEntry(v string) (text, fix string) {
-	switch {
-	case v == "":
-		return emptyBinding, "use the exact value from the credential"
-	case !listEntrySyntax.MatchString(v) || strings.TrimSpace(v) != v:
-		return "has a character other than letters, digits, inner spaces and . _ : / @ + -", "use the exact value from the credential"
-	}
-	return "", ""
-}
-
-// checkCommonName rejects names that do not restrict the role to control-plane nodes.
-func checkCommonName(name string) (text, fix string) {
-	if auth.IsKubeletName(name) {
-		return "is a kubelet's name, and anyone with a bootstrap token can obtain a certificate for it",
-			"issue client certificates with another name from a dedicated CA"
-	}
-	return checkListEntry(name)
-}
-
-// formatCIDRs returns the entries as a comma-separated list of CIDR blocks, or a *FlagError. A
-// block with host bits is rejected because it allows more addresses than it appears to.
-func formatCIDRs(entries []string) (string, error) {
-	var blocks []string
-	for _, entry := range entries {
-		block, err := netip.ParsePrefix(entry)
-		if address, addressErr := netip.ParseAddr(entry); addressErr == nil {
-			block, err = address.Prefix(address.BitLen())
+	if err == nil {
+		if state, err = server.Observe(ctx); !provision.HasCode(err, provision.CodeDenied) {
+			return state, err
 		}
-		if err != nil || block != block.Masked() {
-			return "", newFlagError("bound-cidrs",
-				"contains an entry that is neither an IP address nor a CIDR block without host bits",
-				"use entries such as 192.0.2.10 or 192.0.2.0/28")
-		}
-		blocks = append(blocks, block.String())
 	}
-	return strings.Join(blocks, ","), nil
+	cause, _, _ := strings.Cut(err.Error(), "; ")
+	r.warn("The commands check each object when they run, because init could not read OpenBao: " + cause)
+	return provision.State{}, ctx.Err()
+}
+
+// readIntent returns the directory's intent to create a key, or nil if the directory may be in use.
+func (d *directory) readIntent() *provision.Intent {
+	if d.isNew() || d.has(intentFile) && !d.hasBundles {
+		return &provision.Intent{Mark: string(bytes.TrimSpace(d.files[intentFile]))}
+	}
+	return nil
+}
+
+// SaveMark implements provision.Recorder.
+func (r *run) SaveMark(mark string) error {
+	r.spec.Intent.Mark = mark
+	return r.dir.writeFile(file{intentFile, 0o600, "", []byte(mark + "\n")})
+}
+
+// SaveSecretID implements provision.Recorder.
+func (r *run) SaveSecretID(node, secretID string) error {
+	f := file{credentialFile(node, secretIDFile), 0o600, "", []byte(secretID)}
+	r.dir.files[f.name] = f.content
+	if err := r.dir.checkWritable([]file{f}); err != nil {
+		return err
+	}
+	return r.dir.writeFile(f)
+}
+
+// snapshotStep returns the step that must precede the first write with a new key.
+func (r *run) snapshotStep() output.Step {
+	return output.Step{
+		Text: "Take a snapshot of OpenBao now, or have its administrators take one, and store it away from OpenBao. " +
+			"Earlier backups may not contain the key, and without the key nobody can read the cluster's data",
+		Commands: []string{fmt.Sprintf("%s operator raft snapshot save -address=%s %s",
+			r.cli, shellQuote(cmp.Or(r.report.OpenBao.Address, r.addresses()[0])), shellQuote("openbao-"+r.instanceName()+".snap"))},
+	}
 }

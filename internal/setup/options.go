@@ -10,6 +10,7 @@ import (
 
 	"github.com/baokms/baokms/internal/bundle"
 	"github.com/baokms/baokms/internal/provider/config"
+	"github.com/baokms/baokms/internal/setup/provision"
 	"github.com/baokms/baokms/internal/version"
 )
 
@@ -30,8 +31,8 @@ type Options struct {
 	// Name is the cluster name, from which the identity is derived.
 	Name string
 
-	Dir, For, Backend, CA string
-	Nodes                 []string
+	Dir, For, CA string
+	Nodes        []string
 
 	Address, TLSServerName, CACertFile string
 	InstanceID, Namespace              string
@@ -58,6 +59,11 @@ type Options struct {
 	TalosConfig string
 	NewCluster  bool
 
+	DryRun, UseExistingKey, Repin bool
+	Remove                        []string
+
+	// Environment supplies the administrator's token and, in the first run, the default server.
+	Environment provision.Environment
 	// ExplicitFlags lists the flags on the command line. Other options that have their default value
 	// take the value in the output directory.
 	ExplicitFlags []string
@@ -70,6 +76,8 @@ type Options struct {
 	instance config.Instance
 	// saved holds the files that the output directory contributed. withSavedOptions sets it.
 	saved savedFiles
+	// addClientCA adds the client CA to a role that trusts only other CAs, instead of refusing it.
+	addClientCA bool
 }
 
 // Defaults returns the options of a command line without flags.
@@ -77,7 +85,6 @@ func Defaults() Options {
 	defaultValues := config.Default().Server
 	return Options{
 		For:            Systemd,
-		Backend:        OpenBao,
 		CACertFile:     caPath,
 		InstanceID:     "openbao",
 		TransitMount:   "transit-kms",
@@ -242,6 +249,14 @@ func (o *Options) Flags() []Option {
 			Help: "Machine configuration whose API server settings the patches preserve"},
 		{Name: "new-cluster", Value: &o.NewCluster, onlyIf: withTalos,
 			Help: "Confirm that the Talos cluster has no data yet, so that its own encryption key can be removed"},
+		{Name: "remove", Value: &o.Remove, perRun: true,
+			Help: "Nodes, certificate names or addresses that may no longer log in, or " + provision.OtherCAs + " for the role's other CAs"},
+		{Name: "dry-run", Value: &o.DryRun, perRun: true,
+			Help: "Print the commands that configure OpenBao instead of changing it; needs no token"},
+		{Name: "use-existing-key", Value: &o.UseExistingKey, perRun: true,
+			Help: "Pin a key that init did not create, such as one that Terraform manages"},
+		{Name: "repin", Value: &o.Repin, perRun: true,
+			Help: "Replace the pin with the key that OpenBao has now, for example after a restore into a new mount"},
 	}
 	for i := range flags {
 		flags[i].label = "--" + flags[i].Name
@@ -253,7 +268,6 @@ func (o *Options) Flags() []Option {
 // settings returns the options that have no flag, bound to o.
 func (o *Options) settings() []Option {
 	return []Option{
-		{Name: "backend", Value: &o.Backend, Choices: []string{OpenBao, Vault}},
 		{Name: "tls-server-name", Value: &o.TLSServerName, field: "openbao.tlsServerName"},
 		{Name: "ca-cert-file", Value: &o.CACertFile, field: "openbao.caCertFile"},
 
@@ -344,14 +358,6 @@ func (o Options) withDerivedDefaults() Options {
 }
 
 func (o *Options) addresses() config.StringList { return strings.Split(o.Address, ",") }
-
-func (o *Options) scriptOptions() ScriptOptions {
-	script := ScriptOptions{Backend: o.Backend, CommonNames: o.Nodes, Nodes: o.Nodes, BoundCIDRs: o.BoundCIDRs}
-	if !o.issuesCertificates() {
-		script.CommonNames = strings.Split(o.CertCommonName, ",")
-	}
-	return script
-}
 
 // instanceName returns the default name of the provider, its key and the output directory. A plain
 // number would conflict with the names that migrateResourceGroups gives to additional groups.

@@ -85,7 +85,7 @@ func TestIneffectiveSettingsAreRejected(t *testing.T) {
 			path := filepath.Join(o.Dir, c.file)
 			writeFile(t, path, strings.Replace(readFile(t, path), c.old, c.replacement, 1))
 			before := readTree(t, o.Dir)
-			_, err := Init(o)
+			_, err := initWithoutOpenBao(o)
 			if e, ok := errors.AsType[*FlagError](err); !ok || len(e.Problems) != 1 || !strings.HasSuffix(e.Problems[0].Field, c.wantField) {
 				t.Errorf("got %v, want one problem with %s", err, c.wantField)
 			}

@@ -1,15 +1,18 @@
 package setup
 
 import (
+	"context"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"sigs.k8s.io/yaml"
 
 	"github.com/baokms/baokms/internal/bundle"
+	"github.com/baokms/baokms/internal/identity"
 	"github.com/baokms/baokms/internal/provider/cli/output"
 	"github.com/baokms/baokms/internal/provider/config"
 	"github.com/baokms/baokms/internal/testutil/goldentest"
@@ -93,11 +96,26 @@ var variants = map[string]Options{
 	"static-pod-cert-all": withAllOptions(asStaticPod(withCertificate(exampleOptions()))),
 }
 
+var examplePin = identity.Pin{MountAccessor: "transit_0a1b2c3d", Version: 1, CreatedAt: time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)}
+
+// initWithoutOpenBao is Init with examplePin in place of the step that talks to OpenBao, which
+// test/integration/setup covers.
+func initWithoutOpenBao(o Options) (*output.Report, error) {
+	r, err := newRun(o)
+	if err != nil {
+		return nil, err
+	}
+	if err := r.finish(context.Background(), examplePin); err != nil {
+		return nil, err
+	}
+	return r.report, nil
+}
+
 // mustInit runs Init with a new output directory, and extracts the bundle into it.
 func mustInit(t *testing.T, o Options) (dir string, r *output.Report) {
 	t.Helper()
 	o.Dir = filepath.Join(t.TempDir(), "output")
-	r, err := Init(o)
+	r, err := initWithoutOpenBao(o)
 	if err != nil {
 		t.Fatal(err)
 	}

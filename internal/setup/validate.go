@@ -27,7 +27,7 @@ func (c *cluster) validate(original *Options) (err error) {
 		return err
 	}
 	if c.config != nil {
-		if err := p.checkOpenBaoScript(c.config, o); err != nil {
+		if err := p.checkRole(c.config, o); err != nil {
 			return err
 		}
 	}
@@ -141,18 +141,6 @@ func (p flagProblems) dropDerived(flags []Option) {
 			delete(p, f.Name)
 		}
 	}
-}
-
-// checkOpenBaoScript reports values that the OpenBao setup script cannot express.
-func (p flagProblems) checkOpenBaoScript(c *config.Config, o *Options) error {
-	_, err := RenderOpenBaoScript(c, o.scriptOptions())
-	if flagErr, ok := errors.AsType[*FlagError](err); ok {
-		for _, entry := range flagErr.Problems {
-			p.add(strings.TrimPrefix(entry.Field, "--"), entry.Text, entry.Fix)
-		}
-		return nil
-	}
-	return p.addConfigProblems(err, o.options())
 }
 
 // pathSyntax matches paths that need no quoting in a shell, a systemd unit, tmpfiles.d or a

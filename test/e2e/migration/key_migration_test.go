@@ -99,6 +99,7 @@ func TestKeyMigrationFromMistypedIdentity(t *testing.T) {
 	first := setuptest.NewNode(t, config.MethodJWT)
 	second := *first
 	second.Root, second.Options.ClusterID = testenv.Dir(t), "workload-typo"
+	second.Options.UseExistingKey = true
 	second.RunInit(t, "generated")
 	shared := framework.APIServerOptions{Etcd: testenv.Etcd(t, framework.EtcdOptions{}), CA: testenv.CA(t)}
 	correct, mistyped := newKeyMigration(t, first, shared), newKeyMigration(t, &second, shared)

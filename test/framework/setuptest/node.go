@@ -34,7 +34,8 @@ type Node struct {
 	OpenBao *framework.OpenBao
 	CA      *framework.CA
 	Options setup.Options
-	report  *output.Report
+	// Report is the result of the latest run of init.
+	Report *output.Report
 	// Dir is the output directory of init. root contains the node's relocated host directories.
 	Dir, Root string
 	Binary    string
@@ -45,14 +46,19 @@ type Node struct {
 // NewNode starts an empty OpenBao server and runs init for the given auth method.
 func NewNode(t *testing.T, method string) *Node {
 	t.Helper()
-	n := &Node{OpenBao: testenv.OpenBao(t, framework.OpenBaoOptions{NoSetup: true}), CA: testenv.CA(t), Root: testenv.Dir(t)}
+	n := PrepareNode(t, testenv.OpenBao(t, framework.OpenBaoOptions{NoSetup: true}), method)
+	n.RunInit(t, "generated")
+	return n
+}
+
+// PrepareNode returns a node for which init has not run yet.
+func PrepareNode(t *testing.T, bao *framework.OpenBao, method string) *Node {
+	t.Helper()
+	n := &Node{OpenBao: bao, CA: testenv.CA(t), Root: testenv.Dir(t)}
 	n.Instance = config.FirstInstance
 	n.Binary = testenv.Binaries(t).Provider
 	o := setup.Defaults()
 	o.Name, o.CA = "workload-a", n.OpenBao.CAFile()
-	if framework.UsesVault() {
-		o.Backend = setup.Vault
-	}
 	o.Address, o.TLSServerName, o.InstanceID = n.OpenBao.Address(), n.OpenBao.ServerName(), "bao-test"
 	o.TransitMount, o.TransitKey = "team/transit-kms", "workload-a"
 	o.ProviderName, o.ClusterID, o.TransitMountID, o.KeyLineage = "openbao-kms-workload-a", "workload-a", "transit-test", "007"
@@ -65,19 +71,48 @@ func NewNode(t *testing.T, method string) *Node {
 	}
 	o.MetricsAddress, o.HealthAddress = "", "" // the default ports may be in use
 	n.Options = o
-	n.RunInit(t, "generated")
 	return n
 }
 
-// RunInit generates the files for n.options in a subdirectory of n.root, and extracts the bundle there.
+// TokenEnvironment returns an environment for init that has only the token.
+func TokenEnvironment(token string) func(string) string {
+	return func(name string) string { return map[string]string{"BAO_TOKEN": token}[name] }
+}
+
+// RunInit runs init as an administrator for n.Options in a subdirectory of n.Root, and extracts the
+// bundle there.
 func (n *Node) RunInit(t *testing.T, subdirectory string) {
 	t.Helper()
 	n.Dir = filepath.Join(n.Root, subdirectory)
-	n.Options.Dir = n.Dir
+	n.Options.Dir, n.Options.Environment = n.Dir, TokenEnvironment(n.OpenBao.Root().Token())
+	n.WriteTrust(t)
 	var err error
-	n.report, err = setup.Init(n.Options)
+	n.Report, err = setup.Init(t.Context(), n.Options)
 	must.Succeed(t, err)
 	ExtractBundle(t, filepath.Join(n.Dir, "control-plane.tar"), n.Dir)
+}
+
+// WriteTrust adds the CA or public key that verifies the node's credential to n.Options.Dir, unless
+// init issues the credential or the directory already has an init.yaml.
+func (n *Node) WriteTrust(t *testing.T) {
+	t.Helper()
+	name, content := "issuer.pem", ""
+	switch _, err := os.Stat(filepath.Join(n.Options.Dir, "init.yaml")); {
+	case err == nil:
+		return
+	case n.Options.AuthMethod == config.MethodJWT:
+		content, err = n.OpenBao.Issuer().PublicKeyPEM()
+		must.Succeed(t, err)
+	case n.Options.CertCommonName != "":
+		raw, err := os.ReadFile(n.CA.CertFile())
+		must.Succeed(t, err)
+		name, content = "client-ca.pem", string(raw)
+	default:
+		return
+	}
+	must.Succeed(t, os.MkdirAll(n.Options.Dir, 0o700))
+	must.Succeed(t, os.WriteFile(filepath.Join(n.Options.Dir, "init.yaml"), nil, 0o600))
+	must.Succeed(t, os.WriteFile(filepath.Join(n.Options.Dir, name), []byte(content), 0o600))
 }
 
 // ExtractBundle unpacks a node bundle into dir.
@@ -110,14 +145,6 @@ func (n *Node) RelocatePaths(text string) string {
 	).Replace(text)
 }
 
-// OpenBaoScript returns the script that init generated.
-func (n *Node) OpenBaoScript(t *testing.T) string {
-	t.Helper()
-	written, err := os.ReadFile(filepath.Join(n.Options.Dir, "openbao.sh"))
-	must.Succeed(t, err)
-	return strings.NewReplacer("private/nodes/NODE/", "", "/private/nodes/control-plane", "").Replace(string(written))
-}
-
 // RunBaoScript runs shell commands with the bao or vault CLI authenticated by the root token.
 func (n *Node) RunBaoScript(t *testing.T, commands string) {
 	t.Helper()
@@ -143,8 +170,7 @@ func (n *Node) TryBaoScript(t *testing.T, commands string) error {
 	return nil
 }
 
-// WriteCredentials adds the files that an administrator supplies: the node's credential, and the
-// CA or public key that verifies it.
+// WriteCredentials adds the node's credential, unless init has issued it.
 func (n *Node) WriteCredentials(t *testing.T) {
 	t.Helper()
 	copyFile := func(from, name string) {
@@ -155,18 +181,14 @@ func (n *Node) WriteCredentials(t *testing.T) {
 	}
 	switch n.Options.AuthMethod {
 	case config.MethodAppRole:
-		return // openbao.sh creates the secret ID
+		return // init creates the secret ID
 	case config.MethodCert:
 		pair, err := n.CA.Issue("node", framework.CertRequest{CommonName: n.Options.CertCommonName, Lifetime: 40 * time.Hour})
 		must.Succeed(t, err)
-		copyFile(n.CA.CertFile(), "client-ca.pem")
 		copyFile(pair.CertFile, "client.pem")
 		copyFile(pair.KeyFile, "client-key.pem")
 		return
 	}
-	public, err := n.OpenBao.Issuer().PublicKeyPEM()
-	must.Succeed(t, err)
-	must.Succeed(t, os.WriteFile(filepath.Join(n.Dir, "issuer.pem"), []byte(public), 0o600))
 	must.Succeed(t, n.OpenBao.WriteJWT(filepath.Join(n.Dir, "jwt"), nil))
 }
 
@@ -232,8 +254,8 @@ func (n *Node) AssertDoctorPasses(t *testing.T, exceptions map[string]report.Res
 			t.Errorf("%s: %s %s: %s; %s", c.ID, c.Result, c.Reason, c.Message, c.NextStep)
 		}
 	}
-	if r.Provider == nil || r.Provider.Fingerprint != n.report.Provider.Fingerprint {
-		t.Errorf("doctor reports provider %+v, want %+v from init", r.Provider, n.report.Provider)
+	if r.Provider == nil || r.Provider.Fingerprint != n.Report.Provider.Fingerprint {
+		t.Errorf("doctor reports provider %+v, want %+v from init", r.Provider, n.Report.Provider)
 	}
 }
 
@@ -262,9 +284,6 @@ var (
 func (n *Node) InstallAndVerify(t *testing.T) {
 	t.Helper()
 	n.WriteCredentials(t)
-	commands := n.OpenBaoScript(t)
-	n.RunBaoScript(t, commands)
-	n.RunBaoScript(t, commands) // the script must be idempotent
 	n.InstallFiles(t)
 	n.AssertDoctorPasses(t, SkippedBeforeStart)
 	n.StartProvider(t)

@@ -56,57 +56,20 @@ func postFrom(t *testing.T, n *setuptest.Node, source, path, token string, field
 func loginFrom(t *testing.T, n *setuptest.Node, source string) string {
 	t.Helper()
 	read := func(name string) string { return strings.TrimSpace(kmstest.ReadFile(t, filepath.Join(n.Dir, name))) }
-	role := n.Options.ProviderName
-	fields := map[string]string{"name": role}
-	switch n.Options.AuthMethod {
+	c, err := config.Parse([]byte(read("config.yaml")))
+	must.Succeed(t, err)
+	var mount string
+	var fields map[string]string
+	switch a := c.Auth; a.Method {
+	case config.MethodCert:
+		mount, fields = a.Cert.MountPath, map[string]string{"name": a.Cert.Name}
 	case config.MethodJWT:
-		fields = map[string]string{"role": role, "jwt": read("jwt")}
+		mount, fields = a.JWT.MountPath, map[string]string{"role": a.JWT.Role, "jwt": read("jwt")}
 	case config.MethodAppRole:
-		fields = map[string]string{"role_id": role, "secret_id": read("secret-id")}
+		mount, fields = a.AppRole.MountPath, map[string]string{"role_id": a.AppRole.RoleID, "secret_id": read("secret-id")}
 	}
-	_, token := postFrom(t, n, source, "auth/"+n.Options.AuthMethod+"-kms/login", "", fields)
+	_, token := postFrom(t, n, source, mount+"/login", "", fields)
 	return token
-}
-
-// TestBoundCIDRs adds a binding to an existing role. Afterward, neither the credential nor a new
-// token works from another address.
-func TestBoundCIDRs(t *testing.T) {
-	t.Parallel()
-	const nodeAddress, otherAddress = "127.0.0.1", "127.0.0.2"
-	for _, method := range []string{config.MethodJWT, config.MethodCert, config.MethodAppRole} {
-		t.Run(method, func(t *testing.T) {
-			t.Parallel()
-			n := setuptest.NewNode(t, method)
-			n.WriteCredentials(t)
-			unbound := n.OpenBaoScript(t)
-			n.RunBaoScript(t, unbound)
-			if loginFrom(t, n, otherAddress) == "" {
-				t.Fatal("an unbound role rejected the other address")
-			}
-
-			n.Options.BoundCIDRs = []string{"192.0.2.0/28", nodeAddress}
-			n.Options.Dir = filepath.Join(n.Root, "bound")
-			_, err := setup.Init(n.Options)
-			must.Succeed(t, err)
-			n.RunBaoScript(t, n.OpenBaoScript(t))
-			if loginFrom(t, n, otherAddress) != "" {
-				t.Error("the credential works from another address")
-			}
-			token, path := loginFrom(t, n, nodeAddress), n.Options.TransitMount+"/encrypt/"+n.Options.TransitKey
-			for source, want := range map[string]int{nodeAddress: http.StatusOK, otherAddress: http.StatusForbidden} {
-				if got, _ := postFrom(t, n, source, path, token, map[string]string{"plaintext": "c2VlZA=="}); got != want {
-					t.Errorf("encrypt from %s returned %d, want %d", source, got, want)
-				}
-			}
-			n.InstallFiles(t)
-			n.AssertDoctorPasses(t, setuptest.SkippedBeforeStart)
-
-			n.RunBaoScript(t, unbound)
-			if loginFrom(t, n, otherAddress) != "" {
-				t.Error("a script without --bound-cidrs removed the binding")
-			}
-		})
-	}
 }
 
 // TestSecondProviderReplacesJWTIssuer migrates after the issuer's signing key was stolen.
@@ -114,15 +77,15 @@ func TestSecondProviderReplacesJWTIssuer(t *testing.T) {
 	t.Parallel()
 	old := setuptest.NewNode(t, config.MethodJWT)
 	old.WriteCredentials(t)
-	old.RunBaoScript(t, old.OpenBaoScript(t))
 
 	next := *old
 	next.Options.TransitKey, next.Options.ProviderName = "new-key", "new-provider"
 	next.Options.MigrateFrom = filepath.Join(old.Dir, "encryption-config-final.yaml")
-	next.RunInit(t, "new-key")
+	next.Options.Dir = filepath.Join(old.Root, "new-key")
+	next.WriteTrust(t)
 	unrelatedKey := kmstest.ReadFile(t, old.CA.CertFile())
-	must.Succeed(t, os.WriteFile(filepath.Join(next.Dir, "issuer.pem"), []byte(unrelatedKey), 0o600))
-	next.RunBaoScript(t, next.OpenBaoScript(t))
+	must.Succeed(t, os.WriteFile(filepath.Join(next.Options.Dir, "issuer.pem"), []byte(unrelatedKey), 0o600))
+	next.RunInit(t, "new-key")
 
 	stolen := map[string]string{"role": "new-provider", "jwt": strings.TrimSpace(kmstest.ReadFile(t, filepath.Join(old.Dir, "jwt")))}
 	for _, mount := range []string{"auth/jwt-kms", "auth/jwt-kms-2"} {
@@ -139,7 +102,7 @@ func TestKubeletCertificateName(t *testing.T) {
 	t.Parallel()
 	n := setuptest.NewNode(t, config.MethodCert)
 	n.Options.CertCommonName, n.Options.Dir = "system:node:cp-1", filepath.Join(n.Root, "kubelet")
-	if _, err := setup.Init(n.Options); err == nil || !strings.Contains(err.Error(), "bootstrap token") {
+	if _, err := setup.Init(t.Context(), n.Options); err == nil || !strings.Contains(err.Error(), "bootstrap token") {
 		t.Errorf("Init() = %v, want the kubelet's name to be rejected", err)
 	}
 	n.WriteCredentials(t)

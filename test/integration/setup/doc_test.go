@@ -1,4 +1,4 @@
-// Package setup tests the files that `kubectl baokms init` generates. The OpenBao script runs in
-// a shell against an empty server, and the provider, doctor and kube-apiserver load the
-// configuration files. test/e2e/node follows the installation guide on a real node.
+// Package setup tests `kubectl baokms init` against a real server. The provider, doctor and
+// kube-apiserver load the files that it generates. test/e2e/node follows the installation guide on a
+// real node. The tests whose names start with TestInit also run on Vault in every test-e2e run.
 package setup

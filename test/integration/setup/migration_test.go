@@ -83,6 +83,7 @@ func generateFiles(m *setuptest.Migration) (originalConfig []byte) {
 	originalConfig = []byte(strings.ReplaceAll(string(raw), "/run/other", m.Root))
 	m.Options.MigrateFrom = filepath.Join(m.Root, "in-use.yaml")
 	must.Succeed(m.T, os.WriteFile(m.Options.MigrateFrom, originalConfig, 0o600))
+	m.Options.UseExistingKey = true
 	m.RunInit(m.T, "migrate")
 	m.RelocateFiles(m.T)
 	return originalConfig

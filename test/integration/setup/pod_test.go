@@ -12,6 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/yaml"
 
+	"github.com/baokms/baokms/internal/provider/config"
 	"github.com/baokms/baokms/internal/setup"
 	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/internal/testutil/poll"
@@ -23,13 +24,12 @@ import (
 // generatePod runs init and strictly decodes the static pod manifest.
 func generatePod(t *testing.T, change func(*setup.Options)) *corev1.Pod {
 	t.Helper()
-	o := setup.Defaults()
-	o.Dir, o.For, o.Image = filepath.Join(testenv.Dir(t), "generated"), setup.StaticPod, "registry.example.net/bao-kms-provider:v1.2.3"
-	o.Name, o.Address, o.CA, o.AuthMethod = "workload-a", "https://openbao.example.net:8200", setuptest.InitTestdata+"ca.pem", "jwt"
-	o.JWTIssuer, o.JWTAudience, o.JWTSubject = "i", "a", "s"
-	change(&o)
-	_, err := setup.Init(o)
-	must.Succeed(t, err)
+	c := newCluster(t, config.MethodJWT)
+	c.options.For, c.options.Image = setup.StaticPod, "registry.example.net/bao-kms-provider:v1.2.3"
+	c.options.HealthAddress = setup.Defaults().HealthAddress
+	change(&c.options)
+	c.mustInit()
+	o := c.options
 	setuptest.ExtractBundle(t, filepath.Join(o.Dir, "control-plane.tar"), o.Dir)
 	pod := new(corev1.Pod)
 	if o.For == setup.Talos {

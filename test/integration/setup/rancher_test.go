@@ -23,7 +23,7 @@ func TestRancherScriptAsRoot(t *testing.T) {
 	}
 	t.Parallel()
 	n := setuptest.NewNode(t, config.MethodCert)
-	n.Options.CertCommonName = ""
+	n.Options.CertCommonName, n.Options.UseExistingKey = "", true
 	existing, err := filepath.Abs(setuptest.InitTestdata + "migrate/in-use.yaml")
 	must.Succeed(t, err)
 	scenarios, err := filepath.Abs("testdata/rancher.sh")
@@ -37,7 +37,6 @@ func TestRancherScriptAsRoot(t *testing.T) {
 		t.Run(c.scenario, func(t *testing.T) {
 			n.Options.For, n.Options.MigrateFrom, n.Options.AuthRole = c.platform, c.migrateFrom, c.scenario
 			n.RunInit(t, c.scenario)
-			n.RunBaoScript(t, "sh openbao.sh")
 			cmd := exec.CommandContext(t.Context(), "unshare", "--mount", "--pid", "--kill-child", "--mount-proc", "bash", scenarios, c.scenario)
 			cmd.Dir, cmd.Env = n.Dir, append(os.Environ(), "PROVIDER="+n.Binary, "PLATFORM="+c.platform, "EXISTING="+existing)
 			if out, err := cmd.CombinedOutput(); err != nil || !strings.HasSuffix(string(out), "passed\n") {

@@ -32,11 +32,9 @@ func selectTalos(o *setup.Options) {
 func TestTalosAsRoot(t *testing.T) {
 	prereq.RequireRoot(t, "run processes as other users")
 	t.Parallel()
-	n := setuptest.NewNode(t, config.MethodAppRole)
+	n := setuptest.PrepareNode(t, testenv.OpenBao(t, emptyServer), config.MethodAppRole)
 	selectTalos(&n.Options)
 	n.RunInit(t, "talos")
-	n.RunBaoScript(t, "sh openbao.sh")
-	n.RunInit(t, "talos") // adds the SecretID to the bundle
 
 	must.Succeed(t, os.Chmod(n.Root, 0o711))
 	for _, dir := range []string{"/etc/openbao-kms", "/run/openbao-kms", "/run/openbao-kms-report"} {

@@ -27,6 +27,9 @@ func WriteText(w io.Writer, r *Report, s text.Style) error {
 	if r.Change != nil {
 		p.writeChange(r.Change, r.Result)
 	}
+	if r.OpenBao != nil {
+		p.writeOpenBao(r.OpenBao)
+	}
 	if len(r.Files) > 0 {
 		p.writeFiles(r.Files)
 	}
@@ -35,6 +38,9 @@ func WriteText(w io.Writer, r *Report, s text.Style) error {
 	}
 	if r.Confidence != "" || len(r.Limitations) > 0 {
 		p.writeConfidence(r.Confidence, r.Limitations)
+	}
+	if len(r.Warnings) > 0 {
+		p.writeWarnings(r.Warnings)
 	}
 	if len(r.Next) > 0 {
 		p.writeNextSteps(r.Next)
@@ -172,6 +178,28 @@ func (p page) writeConfidence(level string, limitations []string) {
 }
 
 // writeNextSteps writes a numbered list of steps with their commands.
+func (p page) writeOpenBao(o *OpenBao) {
+	p.Heading("OpenBao")
+	p.Fields(text.Field{Name: "address", Value: o.Address}, text.Field{Name: "namespace", Value: o.Namespace})
+	if len(o.Changes) == 0 {
+		p.Paragraph("  ", 2, "No changes.")
+	}
+	for _, c := range o.Changes {
+		state := "  to do  "
+		if c.Applied {
+			state = "  done   "
+		}
+		p.Paragraph(state, len(state), c.Path+": "+c.Summary)
+	}
+}
+
+func (p page) writeWarnings(warnings []string) {
+	p.Heading("Warnings")
+	for _, warning := range warnings {
+		p.Paragraph("  - ", 4, warning)
+	}
+}
+
 func (p page) writeNextSteps(steps []Step) {
 	p.Heading("Next steps")
 	for i, s := range steps {

@@ -10,7 +10,6 @@ resources:
   - secrets
   - configmaps
   - '*.example.net'
-backend: openbao
 cert-common-name: control-plane-node
 cert-days: 1825
 user-id: 980

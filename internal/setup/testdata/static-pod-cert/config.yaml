@@ -34,6 +34,9 @@ auth:
     keyFile: "/etc/openbao-kms/client-key.pem"
 
 transit:
+  # The pin. A provider without state encrypts only with the key that has these values.
+  mountAccessor: "transit_0a1b2c3d"
+  pinnedVersion: {number: 1, createdAt: "2026-01-02T03:04:05Z"}
   # A checksum of mountPath, keyName and the IDENTITY fields. The provider does not start if they no
   # longer match it. Correct those fields instead of changing this value.
   fingerprint: "cfg1.yHwIrx0S9XFM1Wd8NxPPnzOgVwBgTzQ1v0D3nhZhIDg"

@@ -8,7 +8,6 @@ for: static-pod
 image: registry.example.net/bao-kms-provider:v1.2.3
 resources:
   - secrets
-backend: openbao
 cert-common-name: control-plane-node
 cert-days: 1825
 user-id: 10001

@@ -9,7 +9,6 @@ resources:
   - secrets
   - configmaps
   - '*.example.net'
-backend: openbao
 # init records the values that must never change. Do not edit them.
 recorded:
   name: workload-a

@@ -7,7 +7,6 @@ nodes:
 for: systemd
 resources:
   - secrets
-backend: openbao
 # init records the values that must never change. Do not edit them.
 recorded:
   name: workload-a

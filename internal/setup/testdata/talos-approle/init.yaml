@@ -11,7 +11,6 @@ resources:
 migrate-from: private/migrate-from.yaml
 talos-config: private/talos-config.yaml
 new-cluster: false
-backend: openbao
 # init records the values that must never change. Do not edit them.
 recorded:
   name: workload-a
