@@ -101,8 +101,8 @@ nav:
       - Provider alerts:
           - AADErrors: runbooks/OpenBaoKMSAADErrors.md
           - Absent: runbooks/OpenBaoKMSAbsent.md
-          - CertificateExpiring: runbooks/OpenBaoKMSCertificateExpiring.md
-          - CertificateTTLLow: runbooks/OpenBaoKMSCertificateTTLLow.md
+          - CredentialExpiring: runbooks/OpenBaoKMSCredentialExpiring.md
+          - CredentialTTLLow: runbooks/OpenBaoKMSCredentialTTLLow.md
           - Down: runbooks/OpenBaoKMSDown.md
           - EndpointQuarantined: runbooks/OpenBaoKMSEndpointQuarantined.md
           - KeyIDHashDiffers: runbooks/OpenBaoKMSKeyIDHashDiffers.md

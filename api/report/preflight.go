@@ -16,13 +16,14 @@ const (
 	CheckRegistryMetadata   = "registry.metadata"   // every retained version matches OpenBao's metadata
 	CheckKeyIDDeterministic = "keyid.deterministic" // every key_id derives from its fields
 	CheckStatusConsistency  = "status.consistency"  // Status returns the key used for encryption
+	CheckAuthExpiry         = "auth.expiry"         // no credential expires soon; it never fails
 )
 
 // CheckIDs lists this release's checks in report order. Callers must not modify it.
 var CheckIDs = []string{
 	CheckTransitKey, CheckTransitUpsert, CheckTransitProfile, CheckTransitRoundTrip,
 	CheckRegistryState, CheckRegistryCheckpoint, CheckRegistryMetadata,
-	CheckKeyIDDeterministic, CheckStatusConsistency,
+	CheckKeyIDDeterministic, CheckStatusConsistency, CheckAuthExpiry,
 }
 
 // Basis identifies the observation on which a result is based. Observations has its timestamp.

@@ -22,7 +22,7 @@ const (
 // passingChecks returns a passing result for every check.
 func passingChecks() []Check {
 	bases := []Basis{BasisMetadata, BasisMetadata, BasisMetadata, BasisDeep, BasisState,
-		BasisState, BasisMetadata, BasisMemory, BasisMemory}
+		BasisState, BasisMetadata, BasisMemory, BasisMemory, BasisMemory}
 	var checks []Check
 	for i, id := range CheckIDs {
 		checks = append(checks, Check{ID: id, Result: Pass, Basis: bases[i]})

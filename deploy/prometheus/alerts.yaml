@@ -30,7 +30,7 @@
 #   warning    Investigate on the same day.
 #
 # Thresholds assume the provider's defaults: status.probeInterval 30s, status.statusMaxStaleness 2m, openbao.timeout 2s,
-# rotation.activationDelay 2m, requireStableObservationCount 3, auth.loginBeforeTokenExpiry 5m, auth.cert.minRemainingTtl 24h.
+# rotation.activationDelay 2m, requireStableObservationCount 3, auth.loginBeforeTokenExpiry 5m.
 # Each rule's comment derives its threshold. Adjust the rule if you change the corresponding setting.
 #
 # An open circuit breaker has no dedicated alert. It makes the probes fail, so OpenBaoKMSNotReady fires with the reason.
@@ -410,39 +410,39 @@ groups:
             the JWT or certificate is invalid, replace it on disk. No restart is required.
           runbook_url: https://github.com/baokms/baokms/blob/main/docs/runbooks/OpenBaoKMSTokenTTLLow.md
 
-      # The provider logs warnings below minRemainingTtl (24h) and uses the certificate until it
-      # expires. Alerting a day earlier leaves a working day to replace it.
-      - alert: OpenBaoKMSCertificateTTLLow
-        expr: openbao_kms_certificate_ttl_seconds < 2 * 24 * 3600
-        for: 5m
+      # The provider exports the threshold: a third of the credential's lifetime, and at most 90 days.
+      # cert-manager renews at exactly that point, and the delay leaves it time to deliver the file.
+      - alert: OpenBaoKMSCredentialTTLLow
+        expr: openbao_kms_credential_ttl_seconds <= openbao_kms_credential_warning_period_seconds
+        for: 15m
         labels:
           severity: warning
         annotations:
           summary: >-
-            {{ $labels.instance }}{{ with $labels.cluster }} of cluster {{ . }}{{ end }}: the client certificate expires in {{ $value
-            | humanizeDuration }}
+            {{ $labels.instance }}{{ with $labels.cluster }} of cluster {{ . }}{{ end }}: the credential in {{ $labels.field }}
+            expires in {{ $value | humanizeDuration }}
           description: >-
-            The client certificate was not renewed on time. After it expires, the provider cannot log in or renew its
-            token. Find out why renewal failed, and install a new certificate and key at auth.cert.certificateFile and
-            keyFile. The provider reloads them at the next login or token renewal, without a restart. Until then, the
-            metric reports the old certificate.
-          runbook_url: https://github.com/baokms/baokms/blob/main/docs/runbooks/OpenBaoKMSCertificateTTLLow.md
+            The client certificate or JWT is due for replacement. After it expires, the node loses access to OpenBao.
+            Install a new one, or find out why the agent that renews it has failed. The provider reloads the file
+            without a restart.
+          runbook_url: https://github.com/baokms/baokms/blob/main/docs/runbooks/OpenBaoKMSCredentialTTLLow.md
 
-      # The current token outlives the certificate by at most its TTL, one hour with the documented
-      # role. With six hours left, replacement cannot wait for the next working day.
-      - alert: OpenBaoKMSCertificateExpiring
-        expr: openbao_kms_certificate_ttl_seconds < 6 * 3600
+      # With six hours left, replacement cannot wait for the next working day. A short-lived credential
+      # always has less than that left, so half of its warning period must have passed as well.
+      - alert: OpenBaoKMSCredentialExpiring
+        expr: (openbao_kms_credential_ttl_seconds < 6 * 3600) <= openbao_kms_credential_warning_period_seconds / 2
+        for: 5m
         labels:
           severity: critical
         annotations:
           summary: >-
-            {{ $labels.instance }}{{ with $labels.cluster }} of cluster {{ . }}{{ end }}: the client certificate expires in {{ $value
-            | humanizeDuration }}
+            {{ $labels.instance }}{{ with $labels.cluster }} of cluster {{ . }}{{ end }}: the credential in {{ $labels.field }}
+            expires in {{ $value | humanizeDuration }}
           description: >-
-            After the certificate and then the current token (`openbao_kms_token_ttl_seconds`) expire, the node cannot
-            encrypt or decrypt, and a restart would fail. Install a new certificate and key at auth.cert.certificateFile
-            and keyFile. Do not restart the provider; it reloads them automatically.
-          runbook_url: https://github.com/baokms/baokms/blob/main/docs/runbooks/OpenBaoKMSCertificateExpiring.md
+            After the client certificate or JWT expires, the node cannot encrypt or decrypt for longer than its current
+            token lasts (`openbao_kms_token_ttl_seconds`), and a restart would fail. Install a new credential. Do not
+            restart the provider; it reloads the file automatically.
+          runbook_url: https://github.com/baokms/baokms/blob/main/docs/runbooks/OpenBaoKMSCredentialExpiring.md
 
   - name: openbao-kms-requests
     rules:

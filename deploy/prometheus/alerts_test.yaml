@@ -48,7 +48,8 @@ tests:
       # A 1h token renewed with 5m left, a 4m token replaced after 2m, and a 90-day certificate.
       - {series: 'openbao_kms_token_ttl_seconds{job="kms",cluster="a",instance="a1"}', values: '3600-30x110 3590-30x109'}
       - {series: 'openbao_kms_token_ttl_seconds{job="kms",cluster="a",instance="a2"}', values: '240-30x4 238-30x4 239-30x4 240-30x4 240-30x4'}
-      - {series: 'openbao_kms_certificate_ttl_seconds{job="kms",cluster="a",instance="a1"}', values: '7776000-30x240'}
+      - {series: 'openbao_kms_credential_ttl_seconds{job="kms",cluster="a",instance="a1",field="f"}', values: '7776000-30x240'}
+      - {series: 'openbao_kms_credential_warning_period_seconds{job="kms",cluster="a",instance="a1",field="f"}', values: '2592000x240'}
       # 20 requests per minute, all under 10ms, with a 2% error rate. Probes take 300ms.
       - {series: 'openbao_kms_grpc_duration_seconds_bucket{job="kms",cluster="a",instance="a1",method="Encrypt",le="0.01"}', values: '0+10x240'}
       - {series: 'openbao_kms_grpc_duration_seconds_bucket{job="kms",cluster="a",instance="a1",method="Encrypt",le="+Inf"}', values: '0+10x240'}
@@ -406,29 +407,56 @@ tests:
       - {series: 'openbao_kms_token_ttl_seconds{job="kms",instance="n3"}', values: '3600-30x9 0 3600-30x40'}
       # Short-lived tokens are excluded. Other alerts cover a failure to replace them.
       - {series: 'openbao_kms_token_ttl_seconds{job="kms",instance="n2"}', values: '290-30x9 0x20'}
-      # The certificate TTL is below 48h from 1m, 27h at 10m, and below 6h from 20m.
-      - {series: 'openbao_kms_certificate_ttl_seconds{job="kms",instance="n1"}', values: '172830 172800-30x18 100000-30x19 21580-30x20'}
-      - {series: 'openbao_kms_certificate_ttl_seconds{job="kms",instance="n2"}', values: '1728000-30x60'}
     promql_expr_test:
-      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 5m}
-      - expr: ALERTS{alertstate="firing"}
-        eval_time: 7m30s
-        exp_samples:
-          - {labels: 'ALERTS{alertname="OpenBaoKMSCertificateTTLLow",alertstate="firing",severity="warning",job="kms",instance="n1"}', value: 1}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 7m30s}
       - expr: ALERTS{alertstate="firing"}
         eval_time: 8m
         exp_samples:
-          - {labels: 'ALERTS{alertname="OpenBaoKMSCertificateTTLLow",alertstate="firing",severity="warning",job="kms",instance="n1"}', value: 1}
           - {labels: 'ALERTS{alertname="OpenBaoKMSTokenTTLLow",alertstate="firing",severity="critical",job="kms",instance="n1"}', value: 1}
-      - expr: ALERTS{alertstate="firing",alertname=~".*Certificate.*"}
-        eval_time: 19m30s
+
+  - name: credentials that are not renewed
+    interval: 30s
+    input_series:
+      - {series: 'openbao_kms_build_info{job="kms",instance="n1"}', values: '1x60'}
+      # A five-year certificate with 14 days left is replaced at 20m.
+      - {series: 'openbao_kms_credential_ttl_seconds{job="kms",instance="n1",field="f"}', values: '1209600-30x39 157680000-30x20'}
+      - {series: 'openbao_kms_credential_warning_period_seconds{job="kms",instance="n1",field="f"}', values: '7776000x60'}
+      # A five-year certificate has less than six hours left from 10m30s.
+      - {series: 'openbao_kms_credential_ttl_seconds{job="kms",instance="n2",field="f"}', values: '22200-30x60'}
+      - {series: 'openbao_kms_credential_warning_period_seconds{job="kms",instance="n2",field="f"}', values: '7776000x60'}
+      # A JWT with an unknown lifetime expires at 10m.
+      - {series: 'openbao_kms_credential_ttl_seconds{job="kms",instance="n3",field="f"}', values: '600-30x20 0x39'}
+      - {series: 'openbao_kms_credential_warning_period_seconds{job="kms",instance="n3",field="f"}', values: '0x60'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 14m30s}
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 15m
         exp_samples:
-          - {labels: 'ALERTS{alertname="OpenBaoKMSCertificateTTLLow",alertstate="firing",severity="warning",job="kms",instance="n1"}', value: 1}
-      - expr: ALERTS{alertstate="firing",alertname=~".*Certificate.*"}
+          - {labels: 'ALERTS{alertname="OpenBaoKMSCredentialTTLLow",alertstate="firing",severity="warning",job="kms",instance="n1",field="f"}', value: 1}
+          - {labels: 'ALERTS{alertname="OpenBaoKMSCredentialTTLLow",alertstate="firing",severity="warning",job="kms",instance="n2",field="f"}', value: 1}
+          - {labels: 'ALERTS{alertname="OpenBaoKMSCredentialExpiring",alertstate="firing",severity="critical",job="kms",instance="n3",field="f"}', value: 1}
+      - expr: ALERTS{alertstate="firing"}
         eval_time: 20m
         exp_samples:
-          - {labels: 'ALERTS{alertname="OpenBaoKMSCertificateTTLLow",alertstate="firing",severity="warning",job="kms",instance="n1"}', value: 1}
-          - {labels: 'ALERTS{alertname="OpenBaoKMSCertificateExpiring",alertstate="firing",severity="critical",job="kms",instance="n1"}', value: 1}
+          - {labels: 'ALERTS{alertname="OpenBaoKMSCredentialTTLLow",alertstate="firing",severity="warning",job="kms",instance="n2",field="f"}', value: 1}
+          - {labels: 'ALERTS{alertname="OpenBaoKMSCredentialExpiring",alertstate="firing",severity="critical",job="kms",instance="n2",field="f"}', value: 1}
+          - {labels: 'ALERTS{alertname="OpenBaoKMSCredentialExpiring",alertstate="firing",severity="critical",job="kms",instance="n3",field="f"}', value: 1}
+
+  - name: short-lived credentials that are renewed
+    interval: 30s
+    input_series:
+      - {series: 'openbao_kms_build_info{job="kms",instance="n1"}', values: '1x60'}
+      # A five-minute JWT is replaced at half of its lifetime.
+      - {series: 'openbao_kms_credential_ttl_seconds{job="kms",instance="n1",field="f"}', values: '300-30x4 300-30x4 300-30x4 300-30x4 300-30x4 300-30x4'}
+      - {series: 'openbao_kms_credential_warning_period_seconds{job="kms",instance="n1",field="f"}', values: '100x60'}
+      # A one-hour certificate is renewed at two thirds, and its file arrives three minutes later.
+      - {series: 'openbao_kms_credential_ttl_seconds{job="kms",instance="n2",field="f"}', values: '1320-30x10 3420-30x49'}
+      - {series: 'openbao_kms_credential_warning_period_seconds{job="kms",instance="n2",field="f"}', values: '1200x60'}
+      # The kubelet replaces a one-hour token at 80% of its lifetime.
+      - {series: 'openbao_kms_credential_ttl_seconds{job="kms",instance="n3",field="f"}', values: '1500-30x28 3600-30x31'}
+      - {series: 'openbao_kms_credential_warning_period_seconds{job="kms",instance="n3",field="f"}', values: '0x60'}
+    promql_expr_test:
+      - {expr: 'count_over_time(ALERTS{alertstate="firing"}[30m])', eval_time: 30m}
 
   - name: high latency
     interval: 30s

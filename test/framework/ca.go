@@ -40,6 +40,8 @@ type CertRequest struct {
 	// Lifetime is the time until expiry and defaults to 24 hours. A negative value yields an
 	// expired certificate.
 	Lifetime time.Duration
+	// Age, if set, is the time since the certificate became valid.
+	Age time.Duration
 }
 
 // NewCA creates a CA in dir. The directory is created with mode 0700 if necessary.
@@ -60,11 +62,12 @@ func (ca *CA) Pool() *x509.CertPool { return ca.signer.Pool() }
 // Issue writes a new certificate and key to NAME.crt and NAME.key, replacing existing files.
 func (ca *CA) Issue(name string, r CertRequest) (CertFiles, error) {
 	pair := CertFiles{CertFile: filepath.Join(ca.dir, name+".crt"), KeyFile: filepath.Join(ca.dir, name+".key")}
-	issued := ca.signer.Issue(
-		certtest.WithSubject(r.CommonName, r.Organizations...),
-		certtest.WithHosts(r.Hosts...),
-		certtest.WithLifetime(cmp.Or(r.Lifetime, certtest.LeafLifetime)),
-	)
+	lifetime := cmp.Or(r.Lifetime, certtest.LeafLifetime)
+	validity := certtest.WithLifetime(lifetime)
+	if r.Age != 0 {
+		validity = certtest.WithValidity(time.Now().Add(-r.Age), time.Now().Add(lifetime))
+	}
+	issued := ca.signer.Issue(certtest.WithSubject(r.CommonName, r.Organizations...), certtest.WithHosts(r.Hosts...), validity)
 	if err := writeFile(pair.KeyFile, issued.KeyPEM()); err != nil {
 		return CertFiles{}, err
 	}

@@ -38,6 +38,13 @@ type OpenBaoOptions struct {
 	// the previous key. Each key is derived from its ID. Vault has no static seal.
 	SealKeys []string
 
+	// Hosts maps a Raft node ID, such as "node-2", to the names in that server's certificate. They
+	// replace localhost and the loopback addresses.
+	Hosts map[string][]string
+
+	// clientCAFile and listener are set by RequireClientCerts.
+	clientCAFile string
+	listener     map[string]any
 	// raftMultiplier scales the Raft timeouts. The default of 1 suits a single server.
 	raftMultiplier int
 }
@@ -122,9 +129,13 @@ func newOpenBao(o OpenBaoOptions) (*OpenBao, error) {
 
 // launch starts the process and waits until it responds. The server may still be sealed.
 func (b *OpenBao) launch(ctx context.Context) error {
-	pair, err := b.options.CA.issueServerCert("openbao-"+b.nodeID, OpenBaoServerName)
+	pair, err := b.issueServingCert()
 	if err != nil {
 		return err
+	}
+	var rootCertificates []tls.Certificate
+	if b.options.clientCAFile != "" {
+		rootCertificates = append(rootCertificates, b.options.CA.signer.Issue().TLSCertificate())
 	}
 	raw, err := b.renderServerConfig(pair)
 	if err != nil {
@@ -150,7 +161,7 @@ func (b *OpenBao) launch(ctx context.Context) error {
 		token = b.root.token
 		b.root.http.CloseIdleConnections()
 	}
-	b.root = &Client{baseURL: b.Address(), token: token, http: newHTTPClient(b.options.CA, OpenBaoServerName)}
+	b.root = &Client{baseURL: b.Address(), token: token, http: newHTTPClient(b.options.CA, OpenBaoServerName, rootCertificates...)}
 	b.proc = p
 	b.mu.Unlock()
 	err = waitUntil(ctx, p, "OpenBao responds", func(ctx context.Context) error {
@@ -161,6 +172,14 @@ func (b *OpenBao) launch(ctx context.Context) error {
 		p.Kill()
 	}
 	return err
+}
+
+func (b *OpenBao) issueServingCert() (CertFiles, error) {
+	name := "openbao-" + b.nodeID
+	if hosts := b.options.Hosts[b.nodeID]; hosts != nil {
+		return b.options.CA.Issue(name, CertRequest{CommonName: name, Hosts: append([]string{OpenBaoServerName}, hosts...)})
+	}
+	return b.options.CA.issueServerCert(name, OpenBaoServerName)
 }
 
 // healthStatus returns the HTTP status of sys/health: 200 (active), 429 (standby), 501
@@ -250,6 +269,24 @@ func (b *OpenBao) RestartWithCA(ctx context.Context, ca *CA) error {
 		return err
 	}
 	b.options.CA = ca
+	return b.Restart(ctx)
+}
+
+// RequireClientCerts restarts the server with a listener that requires a client certificate from its
+// own CA or from a CA in one of the PEM files. Entries in listener are further listener settings.
+func (b *OpenBao) RequireClientCerts(ctx context.Context, listener map[string]any, caFiles ...string) error {
+	bundle := b.options.CA.signer.CertPEM()
+	for _, file := range caFiles {
+		content, err := os.ReadFile(file)
+		if err != nil {
+			return fmt.Errorf("reading a client CA: %w", err)
+		}
+		bundle = append(bundle, content...)
+	}
+	b.options.clientCAFile, b.options.listener = filepath.Join(b.options.Dir, "client-cas.pem"), listener
+	if err := writeFile(b.options.clientCAFile, bundle); err != nil {
+		return err
+	}
 	return b.Restart(ctx)
 }
 

@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"path/filepath"
 	"strconv"
 )
@@ -22,14 +23,19 @@ func (b *OpenBao) renderServerConfig(tls CertFiles) ([]byte, error) {
 		// Promote new servers to voters quickly. The default reconcile interval is 10 seconds.
 		raft["autopilot_reconcile_interval"], raft["autopilot_update_interval"] = "200ms", "200ms"
 	}
+	listener := map[string]any{
+		"address":         loopbackAddress(ports[0]),
+		"cluster_address": loopbackAddress(ports[1]),
+		"tls_cert_file":   tls.CertFile,
+		"tls_key_file":    tls.KeyFile,
+	}
+	if b.options.clientCAFile != "" {
+		listener["tls_require_and_verify_client_cert"], listener["tls_client_ca_file"] = true, b.options.clientCAFile
+	}
+	maps.Copy(listener, b.options.listener)
 	config := map[string]any{
-		"storage": map[string]any{"raft": raft},
-		"listener": []any{map[string]any{"tcp": map[string]any{
-			"address":         loopbackAddress(ports[0]),
-			"cluster_address": loopbackAddress(ports[1]),
-			"tls_cert_file":   tls.CertFile,
-			"tls_key_file":    tls.KeyFile,
-		}}},
+		"storage":      map[string]any{"raft": raft},
+		"listener":     []any{map[string]any{"tcp": listener}},
 		"api_addr":     "https://" + loopbackAddress(ports[0]),
 		"cluster_addr": "https://" + loopbackAddress(ports[1]),
 		"log_level":    "info",

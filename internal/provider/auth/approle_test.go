@@ -50,7 +50,7 @@ func TestAppRoleLogin(t *testing.T) {
 			t.Fatal(err)
 		}
 		file := filepath.Join(t.TempDir(), "secret-id")
-		login := New(conn, config.Auth{AppRole: &config.AppRoleAuth{MountPath: canaryMount, RoleID: canaryRole, SecretIDFile: file}}, nil, nil)
+		login := New(conn, config.Auth{AppRole: &config.AppRoleAuth{MountPath: canaryMount, RoleID: canaryRole, SecretIDFile: file}}, nil)
 		// Labels of the expected errors in the golden file.
 		const exhausted, unknown, proxyError = "exhausted", "unknown", "proxy error"
 		for i, step := range []struct {

@@ -61,14 +61,14 @@ func (pair certFiles) writeNewCert(t testing.TB, ca *certtest.CA, edit func(*x50
 func (pair certFiles) authConfig() config.CertAuth {
 	return config.CertAuth{
 		MountPath: "auth/canary-mount", Name: canaryRole,
-		CertificateFile: pair.certFile, KeyFile: pair.keyFile, MinRemainingTTL: config.Duration(24 * time.Hour),
+		CertificateFile: pair.certFile, KeyFile: pair.keyFile,
 	}
 }
 
 func newCertLogin(conn *openbao.Conn, c config.CertAuth) *Cert {
-	return New(conn, config.Auth{Cert: &c}, nil, nil).(*Cert)
+	return New(conn, config.Auth{Cert: &c}, nil).(*Cert)
 }
 
 func newJWTLogin(conn *openbao.Conn, c config.JWTAuth) Login {
-	return New(conn, config.Auth{JWT: &c}, nil, nil)
+	return New(conn, config.Auth{JWT: &c}, nil)
 }

@@ -157,18 +157,12 @@ func TestCertLogin(t *testing.T) {
 		return 200, `{"data":{}}`
 	})
 	login := newCertLogin(conn, pair.authConfig())
-	if _, used := login.NotAfter(); used {
-		t.Error("a certificate was used before the first login")
-	}
 	if err := readKeyMetadata(t, conn, openbao.NewSecret("canary")); err != nil {
 		t.Fatal(err)
 	}
 	grant, err := login.Login(t.Context())
 	if err != nil || grant.Token.Reveal() != "canary-"+first.SerialNumber.String() || grant.TTL != time.Hour || !grant.Renewable {
 		t.Fatalf("Login() = token %v, TTL %v, error %v; want a renewable one-hour token", grant.Token.Reveal(), grant.TTL, err)
-	}
-	if at, used := login.NotAfter(); !used || !at.Equal(first.NotAfter) {
-		t.Errorf("NotAfter() = %v, want %v", at, first.NotAfter)
 	}
 	if err := readKeyMetadata(t, conn, grant.Token); err != nil {
 		t.Fatal(err)
@@ -179,9 +173,8 @@ func TestCertLogin(t *testing.T) {
 	}
 
 	// After the files are rotated, the next login and renewal present the new certificate.
-	second := pair.writeNewCert(t, ca, func(c *x509.Certificate) {
+	pair.writeNewCert(t, ca, func(c *x509.Certificate) {
 		c.SerialNumber.SetInt64(77)
-		c.NotAfter = c.NotAfter.Add(time.Hour)
 	})
 	if grant, err = login.Login(t.Context()); err != nil || grant.Token.Reveal() != "canary-77" {
 		t.Errorf("Login did not use the new certificate, error = %v", err)
@@ -191,9 +184,6 @@ func TestCertLogin(t *testing.T) {
 	}
 	if err := readKeyMetadata(t, conn, grant.Token); err != nil {
 		t.Fatal(err)
-	}
-	if at, _ := login.NotAfter(); !at.Equal(second.NotAfter) {
-		t.Errorf("NotAfter() = %v, want %v", at, second.NotAfter)
 	}
 
 	var got []string

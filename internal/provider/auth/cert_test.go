@@ -11,14 +11,12 @@ import (
 	"encoding/asn1"
 	"encoding/pem"
 	"fmt"
-	"log/slog"
 	"os"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/baokms/baokms/internal/provider/config"
 	"github.com/baokms/baokms/internal/provider/fault"
 	"github.com/baokms/baokms/internal/provider/openbao"
 	"github.com/baokms/baokms/internal/testutil/certtest"
@@ -52,34 +50,6 @@ func TestCertificateValidityPeriod(t *testing.T) {
 		}
 		assertMessage(t, name, err)
 		assertFault(t, err, fault.LoginRejected, fieldCert)
-	}
-}
-
-func TestExpiringCertificateIsUsedWithWarning(t *testing.T) {
-	for name, c := range map[string]struct {
-		remaining, minimum time.Duration
-		warned             bool
-	}{
-		"above the minimum": {25 * time.Hour, 24 * time.Hour, false},
-		"below the minimum": {23 * time.Hour, 24 * time.Hour, true},
-		"no minimum":        {time.Minute, 0, false},
-	} {
-		pair := newCertFiles(t)
-		pair.writeNewCert(t, newCanaryCA(), func(cert *x509.Certificate) { cert.NotAfter = time.Now().Add(c.remaining) })
-		o := pair.authConfig()
-		o.MinRemainingTTL = config.Duration(c.minimum)
-		var log bytes.Buffer
-		login := newCertLogin(nil, o)
-		login.log = slog.New(slog.NewTextHandler(&log, nil))
-		if _, err := login.prepareCertificate(); err != nil {
-			t.Errorf("%s: unexpected error: %v", name, err)
-		}
-		if got := strings.Contains(log.String(), "auth.certificate"); got != c.warned {
-			t.Errorf("%s: warned %v, want %v: %s", name, got, c.warned, &log)
-		}
-		if c.warned && !strings.Contains(log.String(), fieldMinRemainingTTL) {
-			t.Errorf("%s: the warning does not name the field: %s", name, &log)
-		}
 	}
 }
 
@@ -141,8 +111,8 @@ func TestPrivateKeyFormats(t *testing.T) {
 		writeFile(t, pair.certFile, certtest.EncodeCerts(cert), 0o644)
 		writeFile(t, pair.keyFile, c.file, 0o640)
 		certificate, credential, err := newCertLogin(nil, pair.authConfig()).loadCertificate(time.Now())
-		if err != nil || !credential.Expiry.Equal(cert.NotAfter) {
-			t.Errorf("%s: expiry = %v, error = %v; want the certificate's expiry", name, credential.Expiry, err)
+		if err != nil || credential.CommonName != cert.Subject.CommonName {
+			t.Errorf("%s: common name = %q, error = %v; want the certificate's", name, credential.CommonName, err)
 		}
 		printed := fmt.Sprintf("%[1]v %+[1]v %#[1]v %[1]s %[1]d", certificate)
 		if printed != strings.TrimSpace(strings.Repeat("[redacted] ", 5)) {
@@ -220,9 +190,6 @@ func TestCertLoginRejectsInvalidFiles(t *testing.T) {
 					t.Errorf("error %q leaks PEM data", err)
 				}
 			}
-			if at, used := login.NotAfter(); used {
-				t.Errorf("NotAfter() = %v, want no certificate in use", at)
-			}
 		})
 	}
 	pair := newCertFiles(t)
@@ -264,8 +231,8 @@ func TestCertificateAndKeyInOneFile(t *testing.T) {
 				if c.fact == "" {
 					assertMessage(t, name, err)
 				}
-			case err != nil || !credential.Expiry.Equal(cert.NotAfter) || certificate == (openbao.ClientCertificate{}):
-				t.Errorf("%s: expiry = %v, error = %v; want the certificate's expiry", name, credential.Expiry, err)
+			case err != nil || credential.CommonName != cert.Subject.CommonName || certificate == (openbao.ClientCertificate{}):
+				t.Errorf("%s: common name = %q, error = %v; want the certificate's", name, credential.CommonName, err)
 			}
 		}
 	}

@@ -16,11 +16,7 @@ import (
 	"github.com/baokms/baokms/internal/provider/tpm"
 )
 
-const (
-	opCheckCert = "check the client certificate"
-
-	fieldMinRemainingTTL = "auth.cert.minRemainingTtl"
-)
+const opCheckCert = "check the client certificate"
 
 // keyPair locates a client certificate and its private key.
 type keyPair struct {
@@ -57,7 +53,7 @@ func (c keyPair) loadCertificate(now time.Time) (openbao.ClientCertificate, Cred
 		return none, Credential{}, newCertError(c.describeKey()+" does not match the first certificate in "+c.certField,
 			"replace both together, and put the leaf certificate first")
 	}
-	return openbao.NewClientCertificate(chain, key), Credential{Expiry: leaf.NotAfter, CommonName: leaf.Subject.CommonName}, nil
+	return openbao.NewClientCertificate(chain, key), Credential{CommonName: leaf.Subject.CommonName}, nil
 }
 
 // hasCombinedFile reports whether the certificate and key share one file. That file is read only

@@ -73,7 +73,7 @@ func checkJWT(token string, cfg *config.JWTAuth, now time.Time) (Credential, err
 	case cfg.ExpectedSubject != "" && claims.Subject != cfg.ExpectedSubject:
 		return none, newJWTError("claim sub differs from auth.jwt.expectedSubject", mismatchAdvice)
 	}
-	return Credential{Expiry: claims.Expiry.Time(), IssuedByKubernetes: cluster.Claim != nil}, nil
+	return Credential{IssuedByKubernetes: cluster.Claim != nil}, nil
 }
 
 // showClaimsHint explains how to decode a JWT's claims. The operator substitutes FILE.

@@ -77,7 +77,7 @@ func (f *fakeOpenBao) newClient(window time.Duration) (*transit.Client, *auth.Se
 		f.t.Fatal(err)
 	}
 	session := auth.NewSession(auth.Options{
-		Login:  auth.New(conn, config.Auth{JWT: &config.JWTAuth{MountPath: "auth/jwt", Role: "r", JWTFile: f.jwtFile}}, nil, nil),
+		Login:  auth.New(conn, config.Auth{JWT: &config.JWTAuth{MountPath: "auth/jwt", Role: "r", JWTFile: f.jwtFile}}, nil),
 		Window: window, RenewalIncrement: 2 * window, RequestTimeout: 2 * time.Second, Observer: f,
 	})
 	return transit.New(conn, session, "transit", "k"), session

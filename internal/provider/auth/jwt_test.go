@@ -269,7 +269,7 @@ func TestInvalidCredentialFileIsNotSent(t *testing.T) {
 		return newJWTLogin(conn, config.JWTAuth{MountPath: canaryMount, Role: canaryRole, JWTFile: file})
 	}
 	approle := func(file string) Login {
-		return New(conn, config.Auth{AppRole: &config.AppRoleAuth{MountPath: canaryMount, RoleID: canaryRole, SecretIDFile: file}}, nil, nil)
+		return New(conn, config.Auth{AppRole: &config.AppRoleAuth{MountPath: canaryMount, RoleID: canaryRole, SecretIDFile: file}}, nil)
 	}
 	both := []func(string) Login{jwt, approle}
 	for name, c := range map[string]struct {

@@ -3,7 +3,6 @@ package auth
 import (
 	"context"
 	"errors"
-	"log/slog"
 	"slices"
 	"strings"
 	"time"
@@ -35,8 +34,6 @@ type Grant struct {
 
 // Credential describes a locally validated credential.
 type Credential struct {
-	// Expiry is when the credential expires, or zero if that is unknown.
-	Expiry time.Time
 	// IssuedByKubernetes reports whether the credential is a Kubernetes service account token.
 	IssuedByKubernetes bool
 	// CommonName is the subject common name of a client certificate.
@@ -59,13 +56,13 @@ type Login interface {
 
 // New returns the Login for the configured auth method, without reading any files. conn must use
 // HTTPS for certificate auth, and device signs for a key file of package tpm. Both may be nil if only
-// Check is called. log, if not nil, receives the auth.certificate event.
-func New(conn *openbao.Conn, c config.Auth, device *tpm.Device, log *slog.Logger) Login {
+// Check is called.
+func New(conn *openbao.Conn, c config.Auth, device *tpm.Device) Login {
 	switch list := Files(c); {
 	case c.AppRole != nil:
 		return &appRoleLogin{conn: conn, config: c.AppRole, files: list}
 	case c.Cert != nil:
-		return &Cert{conn: conn, config: c.Cert, keyPair: newLoginPair(c.Cert, device), log: log}
+		return &Cert{conn: conn, config: c.Cert, keyPair: newLoginPair(c.Cert, device)}
 	default:
 		return &jwtLogin{conn: conn, config: c.JWT, files: list, issuer: newIssuerFailover(c.JWT)}
 	}

@@ -67,7 +67,7 @@ func TestRenewalResponses(t *testing.T) {
 				case "jwt":
 					login = newJWTLogin(conn, config.JWTAuth{JWTFile: missingFile})
 				case "approle":
-					login = New(conn, config.Auth{AppRole: &config.AppRoleAuth{SecretIDFile: missingFile}}, nil, nil)
+					login = New(conn, config.Auth{AppRole: &config.AppRoleAuth{SecretIDFile: missingFile}}, nil)
 				case "cert":
 					pair.writeNewCert(t, ca, nil)
 					login, wantSerial = newCertLogin(conn, pair.authConfig()), "2"

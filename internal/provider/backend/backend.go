@@ -61,7 +61,7 @@ func Open(c *config.Config, o Options) (*Backend, error) {
 	if err != nil {
 		return nil, err
 	}
-	b := &Backend{Conn: conn, Login: auth.New(conn, c.Auth, device, o.Logger)}
+	b := &Backend{Conn: conn, Login: auth.New(conn, c.Auth, device)}
 	b.Session = auth.NewSession(auth.Options{
 		Login:            b.Login,
 		Window:           time.Duration(c.Auth.LoginBeforeExpiry),
@@ -74,19 +74,6 @@ func Open(c *config.Config, o Options) (*Backend, error) {
 	b.Transit = transit.NewVerified(transit.New(conn, b.Session, c.Transit.MountPath, c.Transit.KeyName),
 		transit.VerifyOptions{MountAccessor: c.Transit.MountAccessor, Logger: o.Logger})
 	return b, nil
-}
-
-// CertificateTTL returns a function that reports the remaining validity of the most recently used
-// client certificate, or false before the first use. It returns nil for other auth methods.
-func (b *Backend) CertificateTTL() func() (time.Duration, bool) {
-	cert, ok := b.Login.(*auth.Cert)
-	if !ok {
-		return nil
-	}
-	return func() (time.Duration, bool) {
-		expiry, known := cert.NotAfter()
-		return max(0, time.Until(expiry)), known
-	}
 }
 
 // Close discards the token and closes idle connections.

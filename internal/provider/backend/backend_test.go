@@ -83,9 +83,6 @@ func TestRequestsMatchConfiguration(t *testing.T) {
 		if _, err := b.Login.Check(); err != nil {
 			t.Errorf("Check: %v", err)
 		}
-		if b.CertificateTTL() != nil {
-			t.Error("CertificateTTL() is not nil for JWT auth")
-		}
 		if disabled, err := b.Transit.ReadUpsertDisabled(t.Context()); err != nil || !disabled {
 			t.Fatalf("ReadUpsertDisabled() = %v, %v; want true", disabled, err)
 		}
@@ -144,10 +141,6 @@ func TestRequestsMatchConfiguration(t *testing.T) {
 		if _, err := b.Login.Check(); err != nil {
 			t.Errorf("Check: %v", err)
 		}
-		ttl := b.CertificateTTL()
-		if remaining, known := ttl(); known || remaining != 0 {
-			t.Errorf("certificate TTL before the first login = %v, %v; want 0, false", remaining, known)
-		}
 		if disabled, err := b.Transit.ReadUpsertDisabled(t.Context()); err != nil || !disabled {
 			t.Fatalf("ReadUpsertDisabled() = %v, %v; want true", disabled, err)
 		}
@@ -156,13 +149,6 @@ func TestRequestsMatchConfiguration(t *testing.T) {
 			!requests[0].hasClientCert ||
 			requests[1].path != "/v1/transit/kms/config/keys" || requests[1].token != "hvs.one" || requests[1].hasClientCert {
 			t.Errorf("unexpected requests: %+v", requests)
-		}
-		if remaining, known := ttl(); !known || remaining < 23*time.Hour || remaining > 24*time.Hour {
-			t.Errorf("certificate TTL = %v, %v; want about 24h, true", remaining, known)
-		}
-		// The certificate expires within auth.cert.minRemainingTtl.
-		if !strings.Contains(log.String(), "auth.cert.minRemainingTtl (48h0m0s)") {
-			t.Errorf("log = %q, want an expiry warning", log.String())
 		}
 		if events.String() != "cert_login ok, login ok, transit_disable_upsert_read ok" {
 			t.Errorf("unexpected observer events: %q", events)

@@ -148,7 +148,7 @@ func (env *testEnv) certConfig() *config.Config {
 	return env.parseConfig(`
   method: cert
   cert: {mountPath: auth/cert-kms, name: cert-role, certificateFile: "` + env.filePath("tls.crt") + `",
-    keyFile: "` + env.filePath("tls.key") + `", minRemainingTtl: 48h}
+    keyFile: "` + env.filePath("tls.key") + `"}
 `)
 }
 

@@ -111,11 +111,10 @@ type OAuth2 struct {
 
 // CertAuth configures the TLS certificate auth method.
 type CertAuth struct {
-	MountPath       string   `json:"mountPath"`
-	Name            string   `json:"name"`
-	CertificateFile string   `json:"certificateFile"`
-	KeyFile         string   `json:"keyFile"`
-	MinRemainingTTL Duration `json:"minRemainingTtl"`
+	MountPath       string `json:"mountPath"`
+	Name            string `json:"name"`
+	CertificateFile string `json:"certificateFile"`
+	KeyFile         string `json:"keyFile"`
 }
 
 // AppRoleAuth configures the AppRole auth method.

@@ -54,5 +54,3 @@ func Default() *Config {
 func defaultJWT() *JWTAuth {
 	return &JWTAuth{Source: SourceFile, MinRemainingTTL: Duration(2 * time.Minute), ClockSkewLeeway: Duration(30 * time.Second)}
 }
-
-func defaultCert() *CertAuth { return &CertAuth{MinRemainingTTL: Duration(24 * time.Hour)} }

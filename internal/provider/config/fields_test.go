@@ -152,7 +152,6 @@ var fieldCases = []fieldCase{
 	optionalStringField("auth.cert.name"),
 	requiredField("auth.cert.certificateFile", validPaths, invalidPaths),
 	{"auth.cert.keyFile", "", withEntries(validPaths, `""`, ""), []string{`a`, `/a/`, ``}},
-	durationField("auth.cert.minRemainingTtl", "24h", map[string]string{`0s`: "0s", `8760h`: "8760h"}, `8760h1s`),
 	requiredField("auth.approle.mountPath", map[string]string{`auth/approle`: "auth/approle"}, extend(invalidMounts, `approle`)),
 	requiredField("auth.approle.roleId", validIdentities, invalidIdentities),
 	requiredField("auth.approle.secretIdFile", validPaths, invalidPaths),

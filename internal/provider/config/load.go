@@ -87,7 +87,7 @@ func Parse(data []byte, opts ...Option) (*Config, error) {
 	}
 	r := report{lines: map[string]int{}, overrides: map[string]string{}}
 	c := Default()
-	c.Auth.JWT, c.Auth.Cert, c.Auth.AppRole = defaultJWT(), defaultCert(), new(AppRoleAuth)
+	c.Auth.JWT, c.Auth.Cert, c.Auth.AppRole = defaultJWT(), new(CertAuth), new(AppRoleAuth)
 	c.Auth.JWT.OAuth2 = &OAuth2{AuthMethod: SecretBasic}
 	if r.decodeDocument(data, c) {
 		r.applyOverrides(c, o.getenv)

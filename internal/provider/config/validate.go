@@ -209,7 +209,6 @@ func (r *report) validateAuth(a Auth) {
 		r.validateOptional("auth.cert.name", a.Cert.Name, identityValue)
 		r.validateRequired("auth.cert.certificateFile", a.Cert.CertificateFile, filePath)
 		r.validateOptional("auth.cert.keyFile", a.Cert.KeyFile, filePath)
-		r.validateDuration("auth.cert.minRemainingTtl", a.Cert.MinRemainingTTL, 0, year)
 	}
 	if a.Method == MethodAppRole || r.hasField("auth.approle") {
 		r.validateRequired("auth.approle.mountPath", a.AppRole.MountPath, authMount)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/baokms/baokms/internal/provider/expiry"
 	"github.com/baokms/baokms/internal/provider/status"
 )
 
@@ -22,21 +23,21 @@ type gaugeCollector struct {
 }
 
 type authSource struct {
-	method                   string
-	tokenTTL, certificateTTL func() (time.Duration, bool)
+	method   string
+	tokenTTL func() (time.Duration, bool)
 }
 
-// WatchAuth registers the auth method and the sources of the credential TTL metrics. A method other
-// than jwt, cert or approle is exported as "unknown". certificateTTL may be nil.
+// WatchAuth registers the auth method and the source of the token TTL metric. A method other than
+// jwt, cert or approle is exported as "unknown".
 //
-// Both functions are called on every scrape. They must be safe for concurrent use and must not
-// block. If a function returns false, its metric is omitted. For a lost token, tokenTTL must return
-// 0 and true, so that low-TTL alerts fire.
-func (m *Metrics) WatchAuth(method string, tokenTTL, certificateTTL func() (time.Duration, bool)) {
+// tokenTTL is called on every scrape. It must be safe for concurrent use and must not block. If it
+// returns false, the metric is omitted. For a lost token, it must return 0 and true, so that low-TTL
+// alerts fire.
+func (m *Metrics) WatchAuth(method string, tokenTTL func() (time.Duration, bool)) {
 	if !authMethods[method] {
 		method = labelUnknown
 	}
-	m.gauges.auth.Store(&authSource{method, tokenTTL, certificateTTL})
+	m.gauges.auth.Store(&authSource{method, tokenTTL})
 }
 
 // WatchBreaker registers the source of the circuit breaker metric: 0 closed, 1 half-open, 2 open.
@@ -68,8 +69,12 @@ func (g *gaugeCollector) Collect(ch chan<- prometheus.Metric) {
 	}
 	if a := g.auth.Load(); a != nil {
 		s.emitInfo("auth_method_info", "OpenBao auth method that the provider uses; always 1.", "method", a.method)
-		s.emitTTL("token_ttl_seconds", "Seconds until the OpenBao token expires; 0 if it has expired.", a.tokenTTL)
-		s.emitTTL("certificate_ttl_seconds", "Seconds until the client certificate expires; 0 if it has expired.", a.certificateTTL)
+		if remaining, known := a.tokenTTL(); known {
+			s.emitGauge("token_ttl_seconds", "Seconds until the OpenBao token expires; 0 if it has expired.", max(0, remaining).Seconds())
+		}
+	}
+	for _, c := range g.current.Credentials() {
+		s.emitCredential(c)
 	}
 	if count := g.quarantined.Load(); count != nil {
 		s.emitGauge("quarantined_endpoints", "Number of OpenBao addresses that failed key verification.", float64((*count)()))
@@ -103,13 +108,12 @@ func (s sampleWriter) emitStatus(v *status.View) {
 		boolToFloat(v.Facts().Persistence.Degraded))
 }
 
-func (s sampleWriter) emitTTL(name, help string, ttl func() (time.Duration, bool)) {
-	if ttl == nil {
-		return
-	}
-	if remaining, known := ttl(); known {
-		s.emitGauge(name, help, max(0, remaining).Seconds())
-	}
+// emitCredential exports the warning period with the TTL, so that the alerts hold no copy of the rule.
+func (s sampleWriter) emitCredential(c expiry.Credential) {
+	s.emitLabeled("credential_ttl_seconds", "Seconds until the certificate or JWT in a configuration field expires; 0 if it has expired.",
+		"field", c.Field, max(0, time.Until(c.NotAfter)).Seconds())
+	s.emitLabeled("credential_warning_period_seconds", "Remaining lifetime at which the credential is due for replacement.",
+		"field", c.Field, c.WarningPeriod().Seconds())
 }
 
 func (s sampleWriter) emitGauge(name, help string, value float64) {
@@ -119,8 +123,12 @@ func (s sampleWriter) emitGauge(name, help string, value float64) {
 
 // emitInfo emits a gauge with the value 1 and one label.
 func (s sampleWriter) emitInfo(name, help, label, value string) {
+	s.emitLabeled(name, help, label, value, 1)
+}
+
+func (s sampleWriter) emitLabeled(name, help, label, labelValue string, value float64) {
 	desc := prometheus.NewDesc(namespace+"_"+name, help, []string{label}, nil)
-	s.ch <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, 1, value)
+	s.ch <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, value, labelValue)
 }
 
 func boolToFloat(b bool) float64 {

@@ -6,53 +6,52 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/baokms/baokms/internal/provider/expiry"
 	"github.com/baokms/baokms/internal/provider/status"
 )
 
-func TestCredentialTTLsAreReadOnEachScrape(t *testing.T) {
+func TestTokenTTLIsReadOnEachScrape(t *testing.T) {
 	m := NewMetrics(testBuild, &status.Current{})
-	for _, name := range []string{"auth_method_info", "token_ttl_seconds", "certificate_ttl_seconds", "circuit_breaker_state"} {
+	for _, name := range []string{"auth_method_info", "token_ttl_seconds", "credential_ttl_seconds", "circuit_breaker_state"} {
 		if got := scrape(t, m); strings.Contains(got, namespace+"_"+name) {
 			t.Errorf("%s is exported before its source is registered:\n%s", name, providerMetrics(got))
 		}
 	}
-	type ttlResult struct {
-		d     time.Duration
-		known bool
+	var ttl time.Duration
+	var known bool
+	m.WatchAuth("cert", func() (time.Duration, bool) { return ttl, known })
+	if got := scrape(t, m); !hasSample(got, `openbao_kms_auth_method_info{method="cert"} 1`) || strings.Contains(got, "ttl_seconds") {
+		t.Errorf("want the auth method and no TTL in:\n%s", providerMetrics(got))
 	}
-	var token, certificate ttlResult
-	m.WatchAuth("cert",
-		func() (time.Duration, bool) { return token.d, token.known },
-		func() (time.Duration, bool) { return certificate.d, certificate.known })
-	cases := []struct {
-		token, certificate ttlResult
-		want               string
-		absent             string
-	}{
-		{ttlResult{time.Minute, false}, ttlResult{time.Minute, false}, `openbao_kms_auth_method_info{method="cert"} 1`, "ttl_seconds"},
-		{ttlResult{90 * time.Second, true}, ttlResult{}, `openbao_kms_token_ttl_seconds 90`, "certificate_ttl_seconds"},
-		{
-			ttlResult{1500 * time.Millisecond, true}, ttlResult{36 * time.Hour, true},
-			`openbao_kms_certificate_ttl_seconds 129600`, "token_ttl_seconds 1\n",
-		},
-		{ttlResult{0, true}, ttlResult{-time.Hour, true}, `openbao_kms_token_ttl_seconds 0`, "ttl_seconds -"},
-		{ttlResult{}, ttlResult{-time.Hour, true}, `openbao_kms_certificate_ttl_seconds 0`, "token_ttl"},
-	}
-	for _, c := range cases {
-		token, certificate = c.token, c.certificate
-		got := scrape(t, m)
-		if !hasSample(got, c.want) || strings.Contains(got, c.absent) {
-			t.Errorf("token %v, certificate %v: want %s and no %s in:\n%s", c.token, c.certificate, c.want, c.absent, providerMetrics(got))
+	for remaining, want := range map[time.Duration]string{90 * time.Second: "90", 1500 * time.Millisecond: "1.5", 0: "0", -time.Hour: "0"} {
+		ttl, known = remaining, true
+		if got := scrape(t, m); !hasSample(got, "openbao_kms_token_ttl_seconds "+want) {
+			t.Errorf("%v remaining: want a TTL of %s in:\n%s", remaining, want, providerMetrics(got))
 		}
 	}
-	m.WatchAuth("jwt", func() (time.Duration, bool) { return time.Second, true }, nil)
-	got := scrape(t, m)
-	if !hasSample(got, `openbao_kms_auth_method_info{method="jwt"} 1`) || !hasSample(got, `openbao_kms_token_ttl_seconds 1`) ||
-		strings.Contains(got, "certificate_ttl") || strings.Contains(got, `method="cert"`) {
-		t.Errorf("want only JWT auth metrics, got:\n%s", providerMetrics(got))
-	}
+}
+
+func TestCredentialGauges(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var current status.Current
+		now := time.Now()
+		current.SetCredentials([]expiry.Credential{
+			{Field: "valid", NotBefore: now.Add(-time.Hour), NotAfter: now.Add(2 * time.Hour)},
+			{Field: "expired", NotAfter: now.Add(-time.Hour)},
+		})
+		got := scrape(t, NewMetrics(testBuild, &current))
+		for _, want := range []string{
+			`ttl_seconds{field="valid"} 7200`, `warning_period_seconds{field="valid"} 3600`,
+			`ttl_seconds{field="expired"} 0`, `warning_period_seconds{field="expired"} 0`,
+		} {
+			if !hasSample(got, "openbao_kms_credential_"+want) {
+				t.Errorf("want %s in:\n%s", want, providerMetrics(got))
+			}
+		}
+	})
 }
 
 func TestBreakerState(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/grpc/codes"
 
+	"github.com/baokms/baokms/internal/provider/expiry"
 	"github.com/baokms/baokms/internal/provider/fault"
 	"github.com/baokms/baokms/internal/provider/kms/kmstest"
 	"github.com/baokms/baokms/internal/provider/status"
@@ -68,7 +69,8 @@ func TestExposition(t *testing.T) {
 	m.RecoveryDone("ok")
 	m.MetadataObserved("upsert_allowed")
 	m.SocketRestarted()
-	m.WatchAuth("cert", fixedTTL(90*time.Second), fixedTTL(48*time.Hour))
+	m.WatchAuth("cert", fixedTTL(90*time.Second))
+	current.SetCredentials([]expiry.Credential{{Field: "auth.cert.certificateFile", NotBefore: time.Unix(0, 0), NotAfter: time.Unix(900, 0)}})
 	m.WatchBreaker(func() int { return 2 })
 	m.WatchQuarantine(func() int { return 1 })
 
@@ -218,7 +220,7 @@ func TestLabelsAreBounded(t *testing.T) {
 	m.LoginDone("role secret-role not found")
 	m.RenewalDone("role secret-role not found")
 	m.RecoveryDone("role secret-role not found")
-	m.WatchAuth("secret-mount", fixedTTL(time.Second), nil)
+	m.WatchAuth("secret-mount", fixedTTL(time.Second))
 	m.MetadataObserved("secret-mount")
 	got := scrape(t, m)
 	if strings.Contains(got, "secret") || strings.Contains(got, "arbitrary") {

@@ -2,6 +2,7 @@ package openbao
 
 import (
 	"context"
+	"crypto"
 	"crypto/tls"
 	"encoding/json"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"net"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/baokms/baokms/internal/provider/fault"
@@ -129,4 +131,61 @@ func TestClientCertificateFailures(t *testing.T) {
 	cancel()
 	err = newConn(t, o).Post(ctx, certLoginRequest(certificate), new(any))
 	assertFault(t, err, fault.Canceled)
+}
+
+// countingSigner counts the signatures of a client key.
+type countingSigner struct {
+	crypto.Signer
+	count atomic.Int32
+}
+
+func (s *countingSigner) Sign(random io.Reader, digest []byte, opts crypto.SignerOpts) ([]byte, error) {
+	s.count.Add(1)
+	return s.Signer.Sign(random, digest, opts)
+}
+
+// A key may be slow, so only the first connection signs. A resumed session must not outlive the
+// certificate's replacement.
+func TestListenerCertificateSignsOnce(t *testing.T) {
+	for _, version := range []uint16{tls.VersionTLS12, tls.VersionTLS13} {
+		ca := certtest.NewCA()
+		config := serverTLSConfig(ca)
+		config.ClientAuth, config.ClientCAs, config.MaxVersion = tls.RequireAndVerifyClientCert, ca.Pool(), version
+		o := startServerWithTLS(t, ca, config, func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set("Connection", "close")
+			_, _ = io.WriteString(w, r.TLS.PeerCertificates[0].Subject.CommonName)
+		})
+		var current atomic.Pointer[ClientCertificate]
+		o.ClientCertificate = func() (ClientCertificate, error) { return *current.Load(), nil }
+		c := newConn(t, o)
+		for _, name := range []string{"first", "second"} {
+			pair := ca.Issue(certtest.WithSubject(name))
+			key := &countingSigner{Signer: pair.Key}
+			current.Store(new(NewClientCertificate([][]byte{pair.Cert.Raw}, key)))
+			for range 3 {
+				if got, err := callEncrypt(t, c); err != nil || string(got) != name {
+					t.Errorf("%s: the server saw %q, error %v; want %q", tls.VersionName(version), got, err, name)
+				}
+			}
+			if n := key.count.Load(); n != 1 {
+				t.Errorf("%s: the %s key signed %d times for three connections, want once", tls.VersionName(version), name, n)
+			}
+		}
+	}
+}
+
+// In TLS 1.3, the listener's alert races with the reset that the unread request causes.
+func TestListenerRefusalSurvivesReset(t *testing.T) {
+	ca := certtest.NewCA()
+	config := serverTLSConfig(ca)
+	config.ClientAuth = tls.RequireAnyClientCert
+	address := startTCPServer(t, func(raw net.Conn) {
+		_ = tls.Server(raw, config).Handshake()
+		_ = raw.(*net.TCPConn).SetLinger(0)
+	})
+	c := newConn(t, tlsOptions(t, ca, address.String()))
+	for range 50 {
+		_, err := c.Servers()[0].Call(t.Context(), c.Endpoint(Encrypt, http.MethodPost, "encrypt"), Secret{}, make([]byte, 64<<10))
+		assertFault(t, err, fault.TLSFailed, "tls_require_and_verify_client_cert", "openbao.clientCertFile")
+	}
 }

@@ -28,7 +28,7 @@ func (p *provider) newOpenBaoClient() (*backend.Backend, error) {
 		remaining = client.Session.Remaining()
 		return remaining, remaining > 0 || !p.current.Load().Facts().Metadata.ValidatedAt.IsZero()
 	}
-	p.metrics.WatchAuth(client.Login.Method(), tokenTTL, client.CertificateTTL())
+	p.metrics.WatchAuth(client.Login.Method(), tokenTTL)
 	p.metrics.WatchBreaker(client.Conn.BreakerState)
 	p.metrics.WatchQuarantine(func() int { return len(client.Transit.Quarantined()) })
 	return client, nil

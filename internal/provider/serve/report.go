@@ -32,7 +32,7 @@ func reportHandler(current *status.Current, providerInfo report.Provider) http.H
 		}
 		view := current.Load()
 		now := time.Now()
-		nodeReport := view.Report(now, providerInfo)
+		nodeReport := view.Report(now, providerInfo, current.Credentials()...)
 		if usage, ok := current.Usage.Load(now); ok {
 			nodeReport.Usage = usage.Report(now)
 		}

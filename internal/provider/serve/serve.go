@@ -92,6 +92,8 @@ func (p *provider) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	stopWatching := p.watchCredentials(ctx)
+	defer stopWatching()
 	for _, e := range p.auxiliaryEndpoints() {
 		p.startEndpoint(e, nil)
 		defer e.close()

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/baokms/baokms/api/report"
+	"github.com/baokms/baokms/internal/provider/expiry"
 	"github.com/baokms/baokms/internal/provider/problem"
 )
 
@@ -35,10 +36,10 @@ type preflight struct {
 
 // evaluate runs all checks in the order of report.CheckIDs, which groups the fourth metadata check
 // with the registry checks.
-func (p preflight) evaluate() report.Preflight {
+func (p preflight) evaluate(credentials []expiry.Credential) report.Preflight {
 	metadata, files := p.metadataChecks(), p.stateFileChecks()
 	checks := slices.Concat(metadata[:3], []report.Check{p.roundTripCheck()}, files,
-		metadata[3:], []report.Check{p.keyIDCheck(), p.consistencyCheck()})
+		metadata[3:], []report.Check{p.keyIDCheck(), p.consistencyCheck(), p.expiryCheck(credentials)})
 	return report.Preflight{
 		Confidence: report.ConfidenceLimited,
 		Result:     report.WorstResult(checks),
@@ -209,4 +210,13 @@ func (p preflight) consistencyCheck() report.Check {
 		return withResult(c, report.Unknown, Problem(Starting, ""))
 	}
 	return withResult(c, report.Fail, Problem(first, p.classOf(first)))
+}
+
+// expiryCheck never fails, because an expiring credential does not make a rotation unsafe.
+func (p preflight) expiryCheck(credentials []expiry.Credential) report.Check {
+	c := report.Check{ID: report.CheckAuthExpiry, Result: report.Pass, Basis: report.BasisMemory}
+	if warning := expiry.MostUrgentWarning(credentials, p.now); warning != nil {
+		return withResult(c, report.Warn, warning)
+	}
+	return c
 }

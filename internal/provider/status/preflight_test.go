@@ -151,6 +151,7 @@ func checkPreflight(t *testing.T, f status.Facts, now time.Time) report.Result {
 		report.CheckRegistryCheckpoint: f.Registry != nil && f.Persistence.Reason == "" && isFresh(f.Persistence.ConfirmedAt),
 		report.CheckKeyIDDeterministic: f.Registry != nil,
 		report.CheckStatusConsistency:  health.Healthy,
+		report.CheckAuthExpiry:         true,
 	}
 	for _, c := range d.Preflight.Checks {
 		if passed := c.Result == report.Pass || c.Result == report.Warn; passed != wantPass[c.ID] {

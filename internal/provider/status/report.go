@@ -7,13 +7,14 @@ import (
 
 	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/identity"
+	"github.com/baokms/baokms/internal/provider/expiry"
 	"github.com/baokms/baokms/internal/provider/fault"
 	"github.com/baokms/baokms/internal/provider/registry"
 )
 
-// Report builds the node report for the given provider. now must be read after the view was loaded
-// and must have a monotonic clock reading.
-func (v *View) Report(now time.Time, provider report.Provider) *report.NodeReport {
+// Report builds the node report for the given provider and its credentials. now must be read after
+// the view was loaded and must have a monotonic clock reading.
+func (v *View) Report(now time.Time, provider report.Provider, credentials ...expiry.Credential) *report.NodeReport {
 	facts, health := v.facts, v.Evaluate(now)
 	r := &report.NodeReport{
 		APIVersion:  report.APIVersion,
@@ -30,7 +31,7 @@ func (v *View) Report(now time.Time, provider report.Provider) *report.NodeRepor
 		},
 		Rotation:     v.buildRotation(now),
 		Snapshots:    Snapshots(facts.Registry),
-		Preflight:    preflight{facts, health, now}.evaluate(),
+		Preflight:    preflight{facts, health, now}.evaluate(credentials),
 		Observations: buildObservations(facts, now),
 	}
 	if id := facts.OpenBaoClusterID; id != "" {

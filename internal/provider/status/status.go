@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/baokms/baokms/internal/provider/expiry"
 	"github.com/baokms/baokms/internal/provider/fault"
 	"github.com/baokms/baokms/internal/provider/registry"
 )
@@ -211,6 +212,8 @@ type Current struct {
 	view atomic.Pointer[View]
 	// Usage is separate from the view, because it must never affect the provider's health.
 	Usage UsageTracker
+	// credentials is separate for the same reason.
+	credentials atomic.Pointer[[]expiry.Credential]
 }
 
 var startingView = New(Facts{})
@@ -225,3 +228,15 @@ func (c *Current) Load() *View {
 
 // Store replaces the view. Only the watcher calls it.
 func (c *Current) Store(v *View) { c.view.Store(v) }
+
+// SetCredentials publishes the validity of the credential files. The caller must not modify the
+// slice afterward.
+func (c *Current) SetCredentials(credentials []expiry.Credential) { c.credentials.Store(&credentials) }
+
+// Credentials returns the argument of the last SetCredentials call. Callers must not modify it.
+func (c *Current) Credentials() []expiry.Credential {
+	if credentials := c.credentials.Load(); credentials != nil {
+		return *credentials
+	}
+	return nil
+}

@@ -114,7 +114,7 @@ func TestAuthMethodRecovery(t *testing.T) {
 			f = newFixture(t, options{
 				fields: map[string]any{
 					"auth.method": "cert", "auth.jwt.mountPath": nil, "auth.jwt.role": nil, "auth.jwt.jwtFile": nil,
-					"auth.cert.mountPath": framework.CertMount, "auth.cert.certificateFile": current, "auth.cert.minRemainingTtl": "1m",
+					"auth.cert.mountPath": framework.CertMount, "auth.cert.certificateFile": current,
 				},
 				prepare: func(started *fixture) {
 					f = started

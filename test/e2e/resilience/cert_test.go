@@ -25,7 +25,7 @@ func newCertFixture(t *testing.T, role, fields map[string]any) (f *fixture, clie
 	all := map[string]any{
 		"auth.method": "cert", "auth.jwt.mountPath": nil, "auth.jwt.role": nil, "auth.jwt.jwtFile": nil,
 		"auth.cert.mountPath": framework.CertMount, "auth.cert.name": framework.JWTRole,
-		"auth.cert.certificateFile": files.CertFile, "auth.cert.keyFile": files.KeyFile, "auth.cert.minRemainingTtl": "1m",
+		"auth.cert.certificateFile": files.CertFile, "auth.cert.keyFile": files.KeyFile,
 	}
 	f = newFixture(t, options{fields: withDefaults(fields, all), prepare: func(f *fixture) {
 		must.Succeed(f.t, f.openbao.EnableCertLogin(t.Context(), clientCA))
@@ -60,7 +60,7 @@ func TestCertificateReplaced(t *testing.T) {
 	all := f.auditedRequests()
 	f.assertCounter(loginsTotal, all.logins)
 	f.assertCounter("openbao_kms_auth_renewal_total", all.renewals)
-	if ttl := f.metrics()["openbao_kms_certificate_ttl_seconds"]; ttl < 3000 || ttl > 3600 {
+	if ttl := f.metrics()[`openbao_kms_credential_ttl_seconds{field="auth.cert.certificateFile"}`]; ttl < 3000 || ttl > 3600 {
 		t.Errorf("certificate TTL = %vs, want almost one hour", ttl)
 	}
 	f.stopAndVerify()

@@ -195,7 +195,7 @@ func TestCertificateAuth(t *testing.T) {
 			r := runDoctor(t, newNode(t, bao, nodeOptions{fields: fields, direct: true}))
 			if c.id == "" {
 				assertFindings(t, r)
-				assertCheck(t, r, "auth.material", report.Pass, "", "certificate", "until")
+				assertCheck(t, r, "auth.expiry", report.Pass, "", "auth.cert.certificateFile", "until")
 				assertPassed(t, r, "auth.login", "auth.policy", "transit.roundtrip")
 				return
 			}

@@ -31,7 +31,7 @@ func TestHealthyNodePasses(t *testing.T) {
 	r := runDoctor(t, node)
 	assertPassed(t, r, "openbao.reachable", "clock.skew")
 	assertCheck(t, r, "openbao.tls", report.Pass, "", time.Now().UTC().Add(year).Format("2006"))
-	assertCheck(t, r, "auth.material", report.Pass, "", "JWT", "until")
+	assertCheck(t, r, "auth.expiry", report.Pass, "", "auth.jwt.jwtFile", "until")
 	assertCheck(t, r, "auth.login", report.Pass, "", "1h")
 	assertPassed(t, r, "auth.policy")
 	assertCheck(t, r, "transit.key", report.Pass, "", "latest version is 1")

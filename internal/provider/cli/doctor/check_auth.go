@@ -9,12 +9,12 @@ import (
 	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/provider/auth"
 	"github.com/baokms/baokms/internal/provider/config"
+	"github.com/baokms/baokms/internal/provider/expiry"
 )
 
 // Reason codes of auth.material.
 const (
 	reasonCredential          = "credential_unusable"
-	reasonCredentialExpiring  = "credential_expires_soon"
 	reasonServiceAccountToken = "service_account_token"
 	reasonKubeletCertificate  = "kubelet_certificate"
 )
@@ -26,7 +26,7 @@ func checkAuthMaterial(_ context.Context, e *checkEnv) report.Check {
 			return diagnoseFileError(reasonCredential, f.Field, f.Path, err)
 		}
 	}
-	credential, err := auth.New(nil, e.config.Auth, nil, nil).Check()
+	credential, err := auth.New(nil, e.config.Auth, nil).Check()
 	if err != nil {
 		return e.diagnoseCredentialError(err)
 	}
@@ -41,14 +41,13 @@ func checkAuthMaterial(_ context.Context, e *checkEnv) report.Check {
 				"can obtain such a certificate from the cluster and use the Transit key",
 			"issue client certificates from a dedicated CA, and remove the cluster's CA from the OpenBao role")
 	}
-	result := e.checkCredentialExpiry(credential.Expiry)
-	if credential.IssuedByKubernetes && result.Result != report.Warn {
+	if credential.IssuedByKubernetes {
 		return newWarning(reasonServiceAccountToken,
 			"the JWT is a Kubernetes service account token: if it is issued by the cluster that this "+
 				"provider serves, the API server and the provider depend on each other to start",
 			"populate auth.jwt.jwtFile from an issuer that is available while this cluster's API server is down")
 	}
-	return result
+	return report.Check{}
 }
 
 // diagnoseCredentialError converts an error from the validation of the login credential into a
@@ -69,29 +68,20 @@ func failFromCredentialError(prefix string, err error) report.Check {
 	return newFailure(reasonCredential, prefix+f.Detail, cmp.Or(f.NextStep, "replace the credential"))
 }
 
-// checkCredentialExpiry warns if a valid credential is about to expire.
-func (e *checkEnv) checkCredentialExpiry(expiry time.Time) report.Check {
-	if expiry.IsZero() {
-		return newPass("the credential is readable; its expiration time is unknown")
+// checkAuthExpiry warns if a certificate or JWT is due for replacement.
+func checkAuthExpiry(_ context.Context, e *checkEnv) report.Check {
+	credentials := auth.ReadValidity(e.config)
+	if len(credentials) == 0 {
+		return newPass("the credential does not reveal its expiration time")
 	}
-	remaining := expiry.Sub(e.now())
-	if a := e.config.Auth; a.Method == config.MethodCert {
-		if remaining >= time.Duration(a.Cert.MinRemainingTTL) {
-			return newPass("the client certificate is valid until " + formatTime(expiry))
-		}
-		return newWarning(reasonCredentialExpiring,
-			fmt.Sprintf("the client certificate expires in %s, at %s, which is less than auth.cert.minRemainingTtl (%s)",
-				formatDuration(remaining), formatTime(expiry), a.Cert.MinRemainingTTL),
-			"replace the client certificate and its key together, and fix automatic renewal")
+	if warning := expiry.MostUrgentWarning(credentials, e.now()); warning != nil {
+		return newWarning(warning.Code, warning.Summary, warning.NextStep)
 	}
-	minTTL := e.config.Auth.JWT.MinRemainingTTL
-	if remaining >= 2*time.Duration(minTTL) {
-		return newPass("the JWT is valid until " + formatTime(expiry))
+	var periods []string
+	for _, c := range credentials {
+		periods = append(periods, "the credential in "+c.Field+" is valid until "+formatTime(c.NotAfter))
 	}
-	return newWarning(reasonCredentialExpiring,
-		fmt.Sprintf("the JWT expires in %s, at %s, and is rejected once less than auth.jwt.minRemainingTtl (%s) remains",
-			formatDuration(remaining), formatTime(expiry), minTTL),
-		"replace the file in auth.jwt.jwtFile, and fix automatic renewal")
+	return newPass(joinWithAnd(periods))
 }
 
 // checkLogin logs in to OpenBao. Later checks reuse the token.

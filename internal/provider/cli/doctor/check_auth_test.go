@@ -14,35 +14,11 @@ import (
 	"github.com/baokms/baokms/internal/testutil/goldentest"
 )
 
-func TestCredentialExpiry(t *testing.T) {
-	for _, c := range []struct {
-		name      string
-		method    string
-		remaining time.Duration
-		want      expectation
-	}{
-		{"JWT valid", config.MethodJWT, 4 * time.Minute, wantPass("JWT", "2026-03-01T12:04:00Z")},
-		{"JWT expiring", config.MethodJWT, 4*time.Minute - time.Second,
-			wantWarn("credential_expires_soon", "3m59s", "2026-03-01T12:03:59Z", "auth.jwt.minRemainingTtl (2m)")},
-		{"certificate valid", config.MethodCert, 24 * time.Hour, wantPass("certificate", "2026-03-02T12:00:00Z")},
-		{"certificate expiring", config.MethodCert, 23 * time.Hour,
-			wantWarn("credential_expires_soon", "23h0m", "2026-03-02T11:00:00Z", "auth.cert.minRemainingTtl (24h)")},
-	} {
-		e := newJWTEnv()
-		e.config.Auth.Method = c.method
-		e.config.Auth.Cert = &config.CertAuth{MinRemainingTTL: config.Duration(24 * time.Hour)}
-		c.want.assert(t, c.name, e.checkCredentialExpiry(noon.Add(c.remaining)))
-	}
-	if f := newJWTEnv().checkCredentialExpiry(time.Time{}); f.Result != report.Pass || !strings.Contains(f.Message, "unknown") {
-		t.Errorf("unknown expiry: got %+v, want a pass that reports it as unknown", f)
-	}
-}
-
 // Errors from package auth include the file path for the provider log, but reports must omit it.
 func TestCredentialPathIsRedacted(t *testing.T) {
 	e := newJWTEnv()
 	e.config.Auth.JWT.JWTFile = "/secret/place/jwt"
-	_, err := auth.New(nil, e.config.Auth, nil, nil).Check()
+	_, err := auth.New(nil, e.config.Auth, nil).Check()
 	if err == nil || !strings.Contains(err.Error(), "/secret/place/jwt") {
 		t.Fatalf("Check() = %v, want an error with the path", err)
 	}

@@ -135,6 +135,7 @@ const (
 	openbaoReachable   = "openbao.reachable"
 	openbaoTLS         = "openbao.tls"
 	authMaterial       = "auth.material"
+	authExpiry         = report.CheckAuthExpiry
 	authLogin          = "auth.login"
 	authPolicy         = "auth.policy"
 	transitKey         = report.CheckTransitKey
@@ -157,7 +158,7 @@ const (
 
 // allChecks lists the checks of the doctor command in report order.
 var allChecks = []string{
-	configValid, configPermissions, podVolumes, openbaoReachable, openbaoTLS, authMaterial, authLogin, authPolicy,
+	configValid, configPermissions, podVolumes, openbaoReachable, openbaoTLS, authMaterial, authExpiry, authLogin, authPolicy,
 	transitKey, transitProfile, transitUpsert, transitRoundTrip,
 	registryState, registryCheckpoint, registryMetadata, keyIDs, statusConsistency,
 	socketPath, socketKMS, encryptionKMS, encryptionIdentity, apiServerUsage, apiServerWrites, clockSkew,
@@ -173,6 +174,7 @@ var checkTable = []check{
 	{openbaoTLS, report.ImpactSafety, []string{configValid}, checkTLS},
 	{clockSkew, report.ImpactAvailability, []string{configValid}, checkClock},
 	{authMaterial, report.ImpactAvailability, []string{configValid}, checkAuthMaterial},
+	{authExpiry, report.ImpactAvailability, []string{authMaterial}, checkAuthExpiry},
 	{authLogin, report.ImpactAvailability, []string{openbaoReachable, openbaoTLS, authMaterial}, checkLogin},
 	{authPolicy, report.ImpactSafety, []string{authLogin}, checkPolicy},
 	{transitKey, report.ImpactAvailability, []string{authLogin}, checkKey},
