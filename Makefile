@@ -166,6 +166,7 @@ e2e-packaging:
 e2e-vault:
 	BAOKMS_TEST_BACKEND=vault $(GO_TEST_SUITE) ./test/conformance
 	BAOKMS_TEST_BACKEND=vault $(GO_TEST_SUITE) -run '^TestInit' ./test/integration/setup
+	BAOKMS_TEST_BACKEND=vault $(GO_TEST_SUITE) -run '^TestPin' ./test/integration/startup
 e2e-hack:
 	$(GO_TEST_SUITE) -p 1 ./hack/demo/... ./hack/bench
 

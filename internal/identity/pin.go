@@ -58,8 +58,14 @@ func (p Pin) Check(key ObservedKey) error {
 		return &Contradiction{Kind: VersionMissing, Pin: p, Observed: key}
 	case p.Version != 0 && listed && created.Unix() != p.CreatedAt.Unix():
 		return &Contradiction{Kind: OtherCreationTime, Pin: p, Observed: key}
-	case p.MountAccessor != "" && key.MountAccessor != "" && key.MountAccessor != p.MountAccessor:
-		return &Contradiction{Kind: OtherMount, Pin: p, Observed: key}
+	}
+	return p.CheckMount(key.MountAccessor)
+}
+
+// CheckMount is like Check for a caller that has read only the mount's accessor.
+func (p Pin) CheckMount(accessor string) error {
+	if p.MountAccessor != "" && accessor != "" && accessor != p.MountAccessor {
+		return &Contradiction{Kind: OtherMount, Pin: p, Observed: ObservedKey{MountAccessor: accessor}}
 	}
 	return nil
 }

@@ -72,7 +72,7 @@ func Open(c *config.Config, o Options) (*Backend, error) {
 		Observer:         o.Auth,
 	})
 	b.Transit = transit.NewVerified(transit.New(conn, b.Session, c.Transit.MountPath, c.Transit.KeyName),
-		transit.VerifyOptions{MountAccessor: c.Transit.MountAccessor, Logger: o.Logger})
+		transit.VerifyOptions{Pin: c.Pin(), Logger: o.Logger})
 	return b, nil
 }
 

@@ -186,7 +186,7 @@ type Status struct {
 // Migration holds temporary settings that keep the old provider healthy during a key migration
 // (docs/migrate-key.md). The API server does not read through a provider that cannot encrypt.
 type Migration struct {
-	// AllowExportableKey accepts a key with exportable or allow_plaintext_backup enabled.
+	// AllowExportableKey accepts a key with exportable enabled.
 	AllowExportableKey bool          `json:"allowExportableKey,omitempty"`
 	OtherIdentity      OtherIdentity `json:"otherIdentity,omitzero"`
 }

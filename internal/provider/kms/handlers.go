@@ -130,8 +130,8 @@ func (s *Service) resolveBinding(ctx context.Context, req *kmsapi.DecryptRequest
 // BackupCheckUID is the UID of Decrypt requests that test a backup. API servers send random UUIDs.
 const BackupCheckUID = "bao-kms-backup-check"
 
-// claimAnnotations returns the annotations from which discovery may infer a key rollback, which
-// can stop Encrypt. A backup says nothing about the live data, so its check must not have that effect.
+// claimAnnotations returns the annotations from which discovery may infer a key mismatch. A backup
+// says nothing about the live data, so its check must not cause that warning or stop Encrypt.
 func claimAnnotations(req *kmsapi.DecryptRequest) map[string][]byte {
 	if req.Uid == BackupCheckUID {
 		return nil

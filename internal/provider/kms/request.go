@@ -12,6 +12,7 @@ import (
 	"time"
 
 	grpcstatus "google.golang.org/grpc/status"
+	kmsapi "k8s.io/kms/apis/v2"
 
 	"github.com/baokms/baokms/internal/identity"
 	"github.com/baokms/baokms/internal/provider/fault"
@@ -66,7 +67,7 @@ func serveRequest[Req, Resp any](
 		}
 		o.duration = time.Since(start)
 		m.release()
-		s.opts.Observer.RequestDone(m.name, o.cause.Code(), o.cause.Class(), o.duration)
+		s.opts.Observer.RequestDone(m.name, o.cause.Code(), countedClass(req, o.cause), o.duration)
 		s.logRequest(ctx, m, o)
 		if o.cause != fault.None {
 			resp, err = nil, publicError(o.cause)
@@ -79,6 +80,15 @@ func serveRequest[Req, Resp any](
 	}
 	resp, o.binding, err = handle(requestCtx, start, req)
 	return resp, err
+}
+
+// countedClass returns the error class for metrics. A backup check that needs an unknown key_id is
+// not counted as a refused decryption, because the alert would suggest that live data is unreadable.
+func countedClass(req any, cause fault.Cause) fault.Class {
+	if r, ok := req.(*kmsapi.DecryptRequest); ok && r.Uid == BackupCheckUID && cause.Class() == fault.ClassKeyIDUnknown {
+		return fault.ClassNone
+	}
+	return cause.Class()
 }
 
 // startCorrelation starts debug correlation for request types that have a uid.

@@ -42,6 +42,7 @@ func (p *provider) newWatcher(client *backend.Backend, s watch.Store) *watch.Wat
 		Current:            &p.current,
 		Scope:              c.Scope(),
 		Fingerprint:        c.Fingerprint(),
+		Pin:                c.Pin(),
 		Rules:              c.Rules(),
 		ActivationDelay:    time.Duration(c.Rotation.ActivationDelay),
 		RequireState:       c.Bootstrap.RequireState,

@@ -11,8 +11,8 @@ import (
 
 // KeyMismatchProblem returns the warning that is logged and reported when Facts.KeyMismatch is set.
 func KeyMismatchProblem() *problem.Error {
-	return problem.New("key_mismatch_suspected", "a Decrypt request had this provider's annotations, but its key_id matches no version of "+
-		"the Transit key: this node or a peer may use the wrong key, or OpenBao was restored from an older backup",
+	return problem.New("key_mismatch_suspected", "the provider refused a Decrypt request that had its annotations, because the key_id "+
+		"matches no version of the Transit key: this node or a peer may use the wrong key, or OpenBao was restored from an older backup",
 		"compare transit.keyName, transit.mountPath and the identity fields across nodes "+
 			"('bao-kms-provider config' must print the same fingerprint on each); if they match, check "+
 			"whether OpenBao has lost a key version")
@@ -23,6 +23,14 @@ func ExportableKeyProblem() *problem.Error {
 	return problem.New("exportable_key_allowed",
 		"migration.allowExportableKey is set, so the provider encrypts even if the key can be copied out of OpenBao",
 		"complete the migration to a new key (docs/migrate-key.md), and do not set this field for the new provider")
+}
+
+// PinOutdatedProblem returns the warning of serve and doctor for a key that the canary has proved,
+// but whose mount contradicts the pin.
+func PinOutdatedProblem(contradiction error) *problem.Error {
+	return problem.New("pin_outdated",
+		contradiction.Error()+": this node has verified the key and keeps encrypting, but a node without state would refuse",
+		"if the key was restored into a new mount on purpose, pin it again on every node (docs/troubleshoot.md)")
 }
 
 // preflight evaluates the verify-rotation checks for one view (docs/design/observability.md). A
@@ -107,12 +115,21 @@ func (p preflight) metadataChecks() []report.Check {
 		step, conclusive = failedStep(reason)
 	}
 	cause := Problem(reason, m.Class)
+	if m.Contradiction != nil {
+		cause = PinMismatchProblem(m.Contradiction)
+	}
+	warnings := map[string]*problem.Error{
+		report.CheckTransitKey:     p.facts.Warnings.Mount,
+		report.CheckTransitProfile: p.facts.Warnings.Profile,
+	}
 	checks := make([]report.Check, len(probeSteps))
 	for i, id := range probeSteps {
 		c := report.Check{ID: id, Result: report.Pass, Basis: report.BasisMetadata}
 		switch {
 		case i < step && p.isStale(m.ProbedAt, p.facts.MaxStaleness):
 			c = markStale(c)
+		case i < step && warnings[id] != nil:
+			c = withResult(c, report.Warn, warnings[id])
 		case i == step && conclusive && id == report.CheckRegistryMetadata:
 			c = withResult(c, report.Fail, p.registryProblem(reason, cause))
 		case i == step && conclusive:

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/baokms/baokms/internal/identity"
 	"github.com/baokms/baokms/internal/provider/fault"
 	"github.com/baokms/baokms/internal/provider/problem"
 )
@@ -23,6 +24,7 @@ const (
 	UpsertCheckFailed  Reason = "upsert_check_failed"
 	UpsertAllowed      Reason = "upsert_allowed"
 	ProfileInvalid     Reason = "profile_invalid"
+	PinMismatch        Reason = "pin_mismatch"
 	IdentityDrift      Reason = "identity_drift"
 	VersionRollback    Reason = "version_rollback"
 	VersionsBlocked    Reason = "versions_blocked"
@@ -87,6 +89,11 @@ var reasonMessages = map[Reason]struct{ summary, nextStep string }{
 	ProfileInvalid: {
 		summary:  "the Transit key does not have the required profile",
 		nextStep: "see status.probe in the provider log for the settings to correct",
+	},
+	PinMismatch: {
+		summary: "the Transit key in OpenBao is not the key that the configuration pins",
+		nextStep: "restore OpenBao from a snapshot that contains the original key, or correct openbao.address; " +
+			"pin the key again only if the change was intended (docs/troubleshoot.md)",
 	},
 	IdentityDrift: {
 		summary:  "a version that this node retains is missing from OpenBao or has a different creation time",
@@ -166,6 +173,14 @@ func Problem(reason Reason, class fault.Class) *problem.Error {
 		return problem.New(string(reason), "the provider reported an unknown reason code", seeProbeLog)
 	}
 	return problem.New(string(reason), m.summary, cmp.Or(classNextStep[class], m.nextStep))
+}
+
+// PinMismatchProblem returns the problem for PinMismatch, which wraps c and names the values that
+// differ.
+func PinMismatchProblem(c *identity.Contradiction) *problem.Error {
+	p := Problem(PinMismatch, "")
+	p.Err = c
+	return p
 }
 
 // StateRequired returns the error for a node that has no state while bootstrap.requireState is set.

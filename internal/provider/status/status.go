@@ -11,8 +11,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/baokms/baokms/internal/identity"
 	"github.com/baokms/baokms/internal/provider/expiry"
 	"github.com/baokms/baokms/internal/provider/fault"
+	"github.com/baokms/baokms/internal/provider/problem"
 	"github.com/baokms/baokms/internal/provider/registry"
 )
 
@@ -26,6 +28,8 @@ type Metadata struct {
 	Reason Reason
 	// Class is the error class if the failure was a failed request.
 	Class fault.Class
+	// Contradiction describes how the key differs from the pin if Reason is PinMismatch.
+	Contradiction *identity.Contradiction
 	// Seen is the most recent metadata that passed the key profile and upsert checks. It may have
 	// failed registry validation. Its map must not be modified.
 	Seen registry.Metadata
@@ -58,6 +62,14 @@ type Persistence struct {
 	ConfirmedAt time.Time
 }
 
+// Warnings holds the findings that need an administrator but do not stop Encrypt. Each may be nil.
+type Warnings struct {
+	// Profile is transit.Key.ProfileWarning for the last verified metadata.
+	Profile *problem.Error
+	// Mount is set while the proven key is in another mount than the pinned one.
+	Mount *problem.Error
+}
+
 // Facts is the observed provider state from which a View is built.
 type Facts struct {
 	// Starting is set until the KMS socket is about to be served.
@@ -70,6 +82,7 @@ type Facts struct {
 	Metadata    Metadata
 	Deep        DeepProbe
 	Persistence Persistence
+	Warnings    Warnings
 	// Rules is the configuration for registry transitions.
 	Rules registry.Rules
 	// PromotionAt is the monotonic activation deadline of the pending version, or zero if the delay

@@ -19,7 +19,7 @@ type election struct {
 // earlier result. If they differ, it requires a majority of all addresses, including those that did
 // not respond.
 func (v *VerifiedClient) electCluster(ctx context.Context) error {
-	if v.opts.MountAccessor != "" || v.canary.Load().Ciphertext != "" || v.election.Load() != nil {
+	if v.opts.Pin.MountAccessor != "" || v.canary.Load().Ciphertext != "" || v.election.Load() != nil {
 		return nil
 	}
 	e := &election{clusterIDs: v.readClusterIDs(ctx)}

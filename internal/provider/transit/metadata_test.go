@@ -196,19 +196,16 @@ func TestCheckProfile(t *testing.T) {
 	if v := rotating.CheckProfile(); len(v) != 0 {
 		t.Errorf("an auto-rotating key has violations: %v", v)
 	}
-	mutabilities := map[string]Mutability{"exportable": Irreversible, "allow_plaintext_backup": Irreversible,
-		"deletion_allowed": Reversible, "soft_deleted": Reversible}
+	mutabilities := map[string]Mutability{"exportable": Irreversible, "soft_deleted": Reversible}
 	for want, edit := range map[string]func(*Key){
-		"type is rsa-2048 and must be aes256-gcm96":        func(k *Key) { k.Type = "rsa-2048" },
-		"type is another type and must be aes256-gcm96":    func(k *Key) { k.Type = "CANARY" },
-		"derived is true and must be false":                func(k *Key) { k.Derived = true },
-		"convergent_encryption is true and must be false":  func(k *Key) { k.ConvergentEncryption = true },
-		"exportable is true and must be false":             func(k *Key) { k.Exportable = true },
-		"allow_plaintext_backup is true and must be false": func(k *Key) { k.AllowPlaintextBackup = true },
-		"deletion_allowed is true and must be false":       func(k *Key) { k.DeletionAllowed = true },
-		"soft_deleted is true and must be false":           func(k *Key) { k.SoftDeleted = true },
-		"supports_encryption is false and must be true":    func(k *Key) { k.SupportsEncryption = false },
-		"supports_decryption is false and must be true":    func(k *Key) { k.SupportsDecryption = false },
+		"type is rsa-2048 and must be aes256-gcm96":       func(k *Key) { k.Type = "rsa-2048" },
+		"type is another type and must be aes256-gcm96":   func(k *Key) { k.Type = "CANARY" },
+		"derived is true and must be false":               func(k *Key) { k.Derived = true },
+		"convergent_encryption is true and must be false": func(k *Key) { k.ConvergentEncryption = true },
+		"exportable is true and must be false":            func(k *Key) { k.Exportable = true },
+		"soft_deleted is true and must be false":          func(k *Key) { k.SoftDeleted = true },
+		"supports_encryption is false and must be true":   func(k *Key) { k.SupportsEncryption = false },
+		"supports_decryption is false and must be true":   func(k *Key) { k.SupportsDecryption = false },
 	} {
 		k := newValidKey()
 		edit(&k)
@@ -228,6 +225,25 @@ func TestCheckProfile(t *testing.T) {
 	}
 	if violations := (Key{}).CheckProfile(); len(violations) != 3 {
 		t.Errorf("violations of an empty key = %v, want type, supports_encryption and supports_decryption", violations)
+	}
+}
+
+func TestDisabledSafeguardsOnlyWarn(t *testing.T) {
+	if warning := newValidKey().ProfileWarning(); warning != nil {
+		t.Errorf("a valid key has the warning %v", warning)
+	}
+	for field, edit := range map[string]func(*Key){
+		"deletion_allowed":       func(k *Key) { k.DeletionAllowed = true },
+		"allow_plaintext_backup": func(k *Key) { k.AllowPlaintextBackup = true },
+	} {
+		k := newValidKey()
+		edit(&k)
+		if warning := k.ProfileWarning(); warning == nil || !strings.Contains(warning.Summary, field) || warning.NextStep == "" {
+			t.Errorf("%s: warning = %v, want the field and a remedy", field, warning)
+		}
+		if violations := k.BlockingViolations(false); len(violations) != 0 {
+			t.Errorf("%s stops Encrypt: %v", field, violations)
+		}
 	}
 }
 

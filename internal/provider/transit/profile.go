@@ -3,6 +3,9 @@ package transit
 import (
 	"slices"
 	"strconv"
+	"strings"
+
+	"github.com/baokms/baokms/internal/provider/problem"
 )
 
 // KeyType is the only key type that the provider supports.
@@ -59,11 +62,10 @@ const (
 	fixNewKey = "if no node of this cluster has served requests, create a new key with a new transit.keyIdScope.keyLineageId; " +
 		"otherwise do not change the key, keyLineageId or state.path while encrypted data exists"
 	fixExportable = fixNewKey + ", but set migration.allowExportableKey and migrate to a new key (docs/migrate-key.md)"
-	fixConfig     = "update the key's config in OpenBao"
 )
 
 // BlockingViolations returns the violations that stop Encrypt. allowExportable is
-// migration.allowExportableKey, which waives the settings that cannot be disabled again.
+// migration.allowExportableKey, which waives exportable.
 func (k Key) BlockingViolations(allowExportable bool) []ProfileViolation {
 	return slices.DeleteFunc(k.CheckProfile(), func(v ProfileViolation) bool {
 		return allowExportable && v.Mutability == Irreversible
@@ -71,8 +73,8 @@ func (k Key) BlockingViolations(allowExportable bool) []ProfileViolation {
 }
 
 // CheckProfile returns all violations of the key profile in docs/design/openbao.md. It ignores
-// AutoRotatePeriod, which doctor checks, and the mount setting disable_upsert (see
-// ReadUpsertDisabled).
+// the settings of ProfileWarning, AutoRotatePeriod, which doctor reports, and the mount setting
+// disable_upsert (see ReadUpsertDisabled).
 func (k Key) CheckProfile() []ProfileViolation {
 	var violations []ProfileViolation
 	if k.Type != KeyType {
@@ -87,8 +89,6 @@ func (k Key) CheckProfile() []ProfileViolation {
 		{"derived", k.Derived, false, fixNewKey, Immutable},
 		{"convergent_encryption", k.ConvergentEncryption, false, fixNewKey, Immutable},
 		{"exportable", k.Exportable, false, fixExportable, Irreversible},
-		{"allow_plaintext_backup", k.AllowPlaintextBackup, false, fixExportable, Irreversible},
-		{"deletion_allowed", k.DeletionAllowed, false, fixConfig, Reversible},
 		{"soft_deleted", k.SoftDeleted, false, "restore the key in OpenBao", Reversible},
 		{"supports_encryption", k.SupportsEncryption, true, fixNewKey, Immutable},
 		{"supports_decryption", k.SupportsDecryption, true, fixNewKey, Immutable},
@@ -98,4 +98,24 @@ func (k Key) CheckProfile() []ProfileViolation {
 		}
 	}
 	return violations
+}
+
+// ProfileWarning describes the settings that remove a safeguard but do not affect the key's data, so
+// that refusing to encrypt would protect nothing. It returns nil if none is set.
+func (k Key) ProfileWarning() *problem.Error {
+	var findings, steps []string
+	if k.DeletionAllowed {
+		findings = append(findings, "deletion_allowed is true, so a single request can delete the Transit key")
+		steps = append(steps, "set deletion_allowed to false in the key's config")
+	}
+	// OpenBao refuses the backup unless the key is also exportable, which is a violation of its own.
+	if k.AllowPlaintextBackup && !k.Exportable {
+		findings = append(findings, "allow_plaintext_backup is true, which permits a plaintext backup if the Transit key becomes exportable")
+		steps = append(steps, "never set exportable; allow_plaintext_backup cannot be unset, so only a new key "+
+			"ends this warning (docs/migrate-key.md)")
+	}
+	if len(findings) == 0 {
+		return nil
+	}
+	return problem.New("key_safeguard_disabled", strings.Join(findings, "; "), strings.Join(steps, "; "))
 }

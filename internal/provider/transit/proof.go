@@ -1,12 +1,14 @@
 package transit
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
 	"slices"
 	"time"
 
+	"github.com/baokms/baokms/internal/identity"
 	"github.com/baokms/baokms/internal/provider/config"
 	"github.com/baokms/baokms/internal/provider/fault"
 	"github.com/baokms/baokms/internal/provider/openbao"
@@ -80,8 +82,8 @@ func (v *VerifiedClient) verifyIdentity(ctx context.Context, s openbao.Server, t
 func (v *VerifiedClient) verify(ctx context.Context, s openbao.Server, token openbao.Secret) error {
 	canary := v.canary.Load()
 	var checks []func() error
-	if pin := v.opts.MountAccessor; pin != "" && !v.hasProof(s, token) {
-		checks = append(checks, func() error { return v.checkAccessor(ctx, s, token, pin, "transit.mountAccessor") })
+	if v.opts.Pin.MountAccessor != "" && canary.Ciphertext == "" {
+		checks = append(checks, func() error { return v.checkPinnedMount(ctx, s, token) })
 	}
 	err := runOverlapping(append(checks, func() error { return v.checkCanary(ctx, s, token, canary) })...)
 	passed := err == nil || errors.Is(err, errCanaryBlocked)
@@ -118,10 +120,8 @@ func (v *VerifiedClient) checkCanary(ctx context.Context, s openbao.Server, toke
 	case err == nil:
 		_, err = decodeDecrypt(response)
 	case errors.Is(err, openbao.ErrBelowMinimum):
-		if c.MountAccessor != "" {
-			if err := v.checkAccessor(ctx, s, token, c.MountAccessor, "the recorded one"); err != nil {
-				return err
-			}
+		if err := v.checkRecordedMount(ctx, s, token, c); err != nil {
+			return err
 		}
 		return errCanaryBlocked
 	case errors.Is(err, openbao.ErrStaleServer):
@@ -149,10 +149,23 @@ func (v *VerifiedClient) checkCreationTime(ctx context.Context, s openbao.Server
 	return nil
 }
 
-func (v *VerifiedClient) checkAccessor(ctx context.Context, s openbao.Server, token openbao.Secret, want, source string) error {
+func (v *VerifiedClient) checkPinnedMount(ctx context.Context, s openbao.Server, token openbao.Secret) error {
+	accessor, err := v.readAccessor(ctx, s, token)
+	if err != nil {
+		return err
+	}
+	return wrapContradiction(v.opts.Pin.CheckMount(accessor))
+}
+
+// checkRecordedMount compares the accessor on s with the one in c, or else with the pinned one.
+func (v *VerifiedClient) checkRecordedMount(ctx context.Context, s openbao.Server, token openbao.Secret, c *Canary) error {
+	want := cmp.Or(c.MountAccessor, v.opts.Pin.MountAccessor)
+	if want == "" {
+		return nil
+	}
 	got, err := v.readAccessor(ctx, s, token)
 	if err == nil && got != want {
-		return newMismatchError("the accessor of the Transit mount differs from " + source)
+		return newMismatchError("the accessor of the Transit mount differs from the recorded one")
 	}
 	return err
 }
@@ -195,5 +208,20 @@ func newMismatchError(detail string) *fault.Error {
 func newMissingVersionError() error {
 	f := newMismatchError("the server does not have the active key version")
 	f.Err = openbao.ErrStaleServer
+	return f
+}
+
+// wrapContradiction converts the result of a pin check into a failed verification. The callers of
+// VerifiedClient add the remedy.
+func wrapContradiction(err error) error {
+	c, ok := errors.AsType[*identity.Contradiction](err)
+	if !ok {
+		return err
+	}
+	f := fault.New(fault.KeyUnverified, opVerify, c.Error(), "")
+	f.Err = c
+	if c.Kind == identity.VersionMissing {
+		f.Err = errors.Join(c, openbao.ErrStaleServer)
+	}
 	return f
 }

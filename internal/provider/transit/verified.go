@@ -17,8 +17,9 @@ import (
 
 // VerifyOptions configures a VerifiedClient. All fields are optional.
 type VerifyOptions struct {
-	// MountAccessor is transit.mountAccessor.
-	MountAccessor string
+	// Pin is the configuration's pin. All key metadata must agree with its version. Its accessor
+	// applies until a canary can prove the key.
+	Pin identity.Pin
 	// Logger receives the openbao.quarantine event.
 	Logger *slog.Logger
 }
@@ -145,7 +146,8 @@ func (v *VerifiedClient) createCanary(ctx context.Context, k *identity.Binding) 
 
 // ReadKey is like Client.ReadKey, but verifies the server if the token, the address or the metadata
 // has changed. With an error it also returns the unverified metadata, if any, which may be used only
-// to decrypt and to explain the failure.
+// to decrypt and to explain the failure. If the key contradicts the pin, the error wraps an
+// *identity.Contradiction.
 func (v *VerifiedClient) ReadKey(ctx context.Context) (Key, error) {
 	return v.readVerified(ctx, v.readKey)
 }
@@ -168,10 +170,11 @@ func (v *VerifiedClient) readVerified(ctx context.Context, read func(context.Con
 			if response, err = send(); err != nil {
 				return err
 			}
-			if key, err = DecodeKey(response); err == nil {
-				received.Store(&key)
+			if key, err = DecodeKey(response); err != nil {
+				return err
 			}
-			return err
+			received.Store(&key)
+			return wrapContradiction(v.opts.Pin.Check(key.Observed("")))
 		}
 		verify := func() error { return v.verifyIdentity(ctx, s, token) }
 		var err error
@@ -179,6 +182,9 @@ func (v *VerifiedClient) readVerified(ctx context.Context, read func(context.Con
 			err = runOverlapping(fetch, verify)
 		} else if err = fetch(); err == nil && !reflect.DeepEqual(&key, v.lastKey.Load()) {
 			err = verify()
+		}
+		if _, contradicted := errors.AsType[*identity.Contradiction](err); contradicted {
+			v.quarantine(s, err) // so that the next login prefers another address
 		}
 		if errors.Is(err, openbao.ErrDenied) && reflect.DeepEqual(&key, v.lastKey.Load()) {
 			err = nil // The metadata was verified before. The deep probe reports the policy.

@@ -92,6 +92,10 @@ func (w *Watcher) isListed(md registry.Metadata, keyID string, version int) bool
 	return ok && (w.opts.Scope.KeyID(version, created) == keyID || w.opts.OtherScope.KeyID(version, created) == keyID)
 }
 
+// reliesOnEvidence reports whether evidence may affect encryption. A request cannot be authenticated,
+// so it counts only if neither a state file nor a pin identifies the key.
+func (w *Watcher) reliesOnEvidence() bool { return w.startedWithoutState && w.opts.Pin.IsZero() }
+
 // checkEvidence discards evidence that has expired or is resolved, and returns an error if the rest
 // must stop Encrypt. A restored version resolves its evidence only once the active version has
 // caught up with it, so that the provider does not resume with an older key_id.
@@ -107,8 +111,7 @@ func (w *Watcher) checkEvidence(md registry.Metadata) error {
 			newestID = keyID
 		}
 	}
-	// A state file is a more reliable record of the key than a request is.
-	if newestID == "" || !w.startedWithoutState {
+	if newestID == "" || !w.reliesOnEvidence() {
 		return nil
 	}
 	version := w.evidence[newestID].version

@@ -27,6 +27,7 @@ import (
 type fakeTransit struct {
 	mu             sync.Mutex
 	key            transit.Key
+	accessor       string
 	upsertDisabled bool
 	readErr        error
 	upsertErr      error
@@ -102,6 +103,12 @@ func sleepContext(ctx context.Context, d time.Duration) error {
 	case <-time.After(d):
 		return nil
 	}
+}
+
+func (b *fakeTransit) MountAccessor(context.Context) (string, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.accessor, nil
 }
 
 func (b *fakeTransit) Denied(context.Context) bool {

@@ -60,7 +60,7 @@ func TestAllowExportableKeyKeepsOtherChecks(t *testing.T) {
 		defer n.stop()
 		n.waitProbes(1)
 		n.wantHealthy(1)
-		b.update(func(b *fakeTransit) { b.key.DeletionAllowed = true })
+		b.update(func(b *fakeTransit) { b.key.SoftDeleted = true })
 		n.waitProbes(1)
 		n.wantReasons(status.ProfileInvalid)
 	})

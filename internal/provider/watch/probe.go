@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/baokms/baokms/internal/identity"
 	"github.com/baokms/baokms/internal/provider/fault"
 	"github.com/baokms/baokms/internal/provider/problem"
 	"github.com/baokms/baokms/internal/provider/registry"
@@ -40,6 +41,7 @@ func (w *Watcher) runProbes(ctx context.Context, metadataDue, deepDue bool) {
 	w.runDeepProbe(ctx, w.registry.Active())
 	if ctx.Err() == nil {
 		w.publish()
+		w.checkPinnedMount(ctx)
 	}
 }
 
@@ -100,6 +102,7 @@ func recoverPanic(probe func() error) (err error) {
 func (w *Watcher) recordMetadataResult(startedAt time.Time, err error) {
 	w.metadata.ProbedAt = startedAt
 	w.metadata.Reason, w.metadata.Class, w.metadataErr = "", fault.ClassNone, err
+	w.metadata.Contradiction, _ = errors.AsType[*identity.Contradiction](err)
 	if err != nil {
 		w.metadata.Reason, w.metadata.Class = reasonOf(err), classOf(err)
 	}
@@ -182,6 +185,7 @@ func (w *Watcher) readKey(ctx context.Context) (transit.Key, error) {
 	}
 	w.listed = key.Metadata()
 	w.evaluateClaims(claims, w.listed)
+	w.updateWarning(&w.warnings.Profile, key.ProfileWarning())
 	return key, nil
 }
 
@@ -261,12 +265,15 @@ func deepReason(err error) status.Reason {
 }
 
 // keyReadError attaches a reason to a failed metadata read. If the server failed verification, its
-// metadata may show the cause, such as a rollback.
+// metadata may show the cause, such as a rollback. The registry explains more than the pin does.
 func (w *Watcher) keyReadError(unverified transit.Key, err error) error {
 	if fault.CauseOf(err) == fault.KeyUnverified && unverified.Latest > 0 && w.registry != nil {
 		if invalid := w.registry.Validate(unverified.Metadata(), w.opts.Rules); invalid != nil {
 			return invalid
 		}
+	}
+	if contradiction, ok := errors.AsType[*identity.Contradiction](err); ok {
+		return status.PinMismatchProblem(contradiction)
 	}
 	return &reasonError{requestFailureReason(err, status.MetadataReadFailed), err}
 }

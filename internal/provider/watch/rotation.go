@@ -171,7 +171,8 @@ func (w *Watcher) updateActivationDeadline(ctx context.Context, md registry.Meta
 // the age of a version that its peers saw before it did. Otherwise it would fall behind them by up
 // to the full delay.
 func (w *Watcher) remainingDelay(ctx context.Context, p *registry.Entry) time.Duration {
-	_, restored := w.evidence[p.KeyID]
+	_, claimed := w.evidence[p.KeyID]
+	restored := claimed && w.reliesOnEvidence()
 	if !w.startedWithoutState || !restored && p.KeyID != w.pendingAtBootstrap {
 		return w.opts.ActivationDelay
 	}

@@ -56,7 +56,8 @@ type startupProgress struct {
 //
 // If finishStartup is not nil, Start calls it once after the probes pass, for example to bind the
 // KMS socket, and returns its error. A new registry is saved only afterward, so that a failed
-// startup does not tie the node to an incorrect configuration.
+// startup does not tie the node to an incorrect configuration. If the key contradicts the pin, Start
+// calls finishStartup at once and no longer gives up.
 func (w *Watcher) Start(ctx context.Context, grace, retry time.Duration, finishStartup func() error) (err error) {
 	w.discoveries.open(ctx)
 	defer func() {
@@ -78,6 +79,13 @@ func (w *Watcher) Start(ctx context.Context, grace, retry time.Duration, finishS
 		failure, ok := errors.AsType[*StartError](err)
 		if !ok || failure.Permanent {
 			return err
+		}
+		if failure.Reason == status.PinMismatch {
+			// Only an administrator can resolve this. Exiting would stop Decrypt in the meantime.
+			if err := finish(); err != nil {
+				return err
+			}
+			grace, deadline = 0, time.Time{}
 		}
 		delays.Max = max(retry, min(maxStartupDelay, w.opts.ProbeInterval))
 		if classOf(failure) == fault.ClassOpenBaoRateLimited {

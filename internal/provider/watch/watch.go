@@ -21,6 +21,8 @@ type Transit interface {
 	ReadUpsertDisabled(ctx context.Context) (bool, error)
 	// Denied reports whether the token lacks the capabilities to use the key.
 	Denied(ctx context.Context) bool
+	// MountAccessor returns the accessor of the Transit mount on a verified server.
+	MountAccessor(ctx context.Context) (string, error)
 	// RoundTrip encrypts and decrypts random bytes with exactly this version.
 	RoundTrip(ctx context.Context, key *identity.Binding) error
 }
@@ -48,6 +50,8 @@ type Options struct {
 	Scope       identity.Scope
 	Fingerprint string
 	Rules       registry.Rules
+	// Pin is the configuration's pin, which Transit enforces. It may be zero.
+	Pin identity.Pin
 	// ActivationDelay is rotation.activationDelay.
 	ActivationDelay time.Duration
 	// RequireState is bootstrap.requireState. If true, Start fails instead of creating a registry.
@@ -86,6 +90,7 @@ type Watcher struct {
 	metadata    status.Metadata
 	deep        status.DeepProbe
 	persistence status.Persistence
+	warnings    status.Warnings
 	// upsertDisabled is the mount's disable_upsert setting as of the last metadata read.
 	upsertDisabled bool
 	// deepProbeRan is true if a deep probe ran in the current runProbes call. deepProbeNeeded
@@ -155,6 +160,10 @@ func (w *Watcher) MarkServing(ctx context.Context) {
 // backs off to the normal interval.
 func (w *Watcher) Run(ctx context.Context) {
 	defer w.discoveries.close()
+	if !w.startedWithoutState && w.lock(ctx) == nil { // Otherwise startup has required the pinned mount.
+		w.checkPinnedMount(ctx)
+		w.unlock()
+	}
 	var failingSince time.Time // start of the current run of failures, or zero
 
 	metadataAt := time.Now().Add(w.opts.ProbeInterval)
@@ -248,6 +257,7 @@ func (w *Watcher) publish() {
 		Metadata:     w.metadata,
 		Deep:         w.deep,
 		Persistence:  w.persistence,
+		Warnings:     w.warnings,
 		Rules:        w.opts.Rules,
 		PromotionAt:  w.promotionAt(),
 		MaxStaleness: w.opts.MaxStaleness,

@@ -163,7 +163,7 @@ func TestProbeFailureIsReportedAndCleared(t *testing.T) {
 		{"upsert unreadable", func(b *fakeTransit) { b.upsertErr = newFault(fault.Sealed) }, status.UpsertCheckFailed},
 		{"upsert allowed", func(b *fakeTransit) { b.upsertDisabled = false }, status.UpsertAllowed},
 		{"key exportable", func(b *fakeTransit) { b.key.Exportable = true }, status.ProfileInvalid},
-		{"key deletable", func(b *fakeTransit) { b.key.DeletionAllowed = true }, status.ProfileInvalid},
+		{"key soft-deleted", func(b *fakeTransit) { b.key.SoftDeleted = true }, status.ProfileInvalid},
 		{"key re-created", func(b *fakeTransit) { b.key.CreatedAtUnix = map[int]int64{1: 1} }, status.IdentityDrift},
 		{"new version without creation time", func(b *fakeTransit) { b.key.Latest = 2 }, status.MetadataUnverified},
 		{"a version above the latest", func(b *fakeTransit) { b.key.CreatedAtUnix = map[int]int64{1: 1715803200, 2: 1715803202} },

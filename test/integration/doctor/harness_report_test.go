@@ -129,7 +129,8 @@ func assertCheck(t *testing.T, r *output.Report, id string, result report.Result
 }
 
 // assertFindings verifies that exactly the given checks fail, warn or are unknown. Without IDs, it
-// verifies that there is no such check.
+// verifies that there is no such check. It ignores the warning about a missing pin, because the
+// framework's configuration has none.
 func assertFindings(t *testing.T, r *output.Report, ids ...string) {
 	t.Helper()
 	for _, id := range ids {
@@ -137,7 +138,7 @@ func assertFindings(t *testing.T, r *output.Report, ids ...string) {
 	}
 	for _, c := range r.Checks {
 		isFinding := c.Result == report.Warn || c.Result == report.Unknown || c.Result == report.Fail
-		if want := slices.Contains(ids, c.ID); isFinding != want {
+		if want := slices.Contains(ids, c.ID); isFinding != want && c.Reason != "key_not_pinned" {
 			t.Errorf("%s has unexpected result %s: %s", c.ID, c.Result, formatCheck(c))
 		}
 	}

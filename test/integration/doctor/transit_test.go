@@ -70,21 +70,17 @@ func (node *testNode) testInvalidProfiles(t *testing.T) {
 	t.Helper()
 	const lineageField = "transit.keyIdScope.keyLineageId"
 	for i, c := range []struct {
-		name           string
-		create, config map[string]any
-		substrings     []string
-		noRoundTrip    bool // the violation prevents a round trip
+		name        string
+		create      map[string]any
+		substrings  []string
+		noRoundTrip bool // the violation prevents a round trip
 	}{
-		{"exportable", map[string]any{"exportable": true}, nil, []string{"exportable is true", lineageField}, false},
-		{"deletion allowed", nil, map[string]any{"deletion_allowed": true}, []string{"deletion_allowed is true", "config"}, false},
-		{"derived", map[string]any{"derived": true}, nil, []string{"derived is true", lineageField}, true},
+		{"exportable", map[string]any{"exportable": true}, []string{"exportable is true", lineageField}, false},
+		{"derived", map[string]any{"derived": true}, []string{"derived is true", lineageField}, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			name := fmt.Sprintf("%s-profile-%d", key, i)
 			must.Succeed(t, node.bao.CreateKey(t.Context(), name, c.create))
-			if c.config != nil {
-				must.Succeed(t, node.bao.ConfigureKey(t.Context(), name, c.config))
-			}
 			node.useKey(t, mount, name)
 			r := runDoctor(t, node)
 			assertCheck(t, r, "transit.profile", report.Fail, "profile_invalid", c.substrings...)

@@ -163,7 +163,7 @@ func TestForeignOpenBao(t *testing.T) {
 	t.Run("first start with a pin", func(t *testing.T) {
 		result, err := kmstest.RunCommand(t.Context(), oracle, "doctor")
 		must.Succeed(t, err)
-		accessor := regexp.MustCompile(`transit_\w+`).FindString(result.Check("transit.roundtrip").Message)
+		accessor := regexp.MustCompile(`transit_\w+`).FindString(result.Check("transit.pin").NextStep)
 		e := testenv.Proxy(t, own.CA(), framework.RespondWithStatus(502))
 		p := start(t, configure(t, accessor, foreign.Address(), e.Address()))
 		e.SetHandler(framework.ForwardTo(own))

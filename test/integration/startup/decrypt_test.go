@@ -29,7 +29,6 @@ func TestEncryptChecksDoNotBlockDecrypt(t *testing.T) {
 	}
 	for name, injectFault := range map[string]func(*testing.T, *framework.OpenBao) error{
 		"exportable":        configureKey(fields{"exportable": true, "allow_plaintext_backup": true}),
-		"deletion allowed":  configureKey(fields{"deletion_allowed": true}),
 		"upsert allowed":    func(t *testing.T, bao *framework.OpenBao) error { return bao.AllowUpsert(t.Context(), true) },
 		"upsert unreadable": deny("/config/keys"),
 		"encrypt denied":    deny("/encrypt/*"),

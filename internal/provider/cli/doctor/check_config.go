@@ -46,7 +46,7 @@ func checkConfigValid(_ context.Context, e *checkEnv) report.Check {
 	e.config = inspection.Config
 	// openbao.tls reports any error from creating the client.
 	if e.backend, e.backendErr = backend.Open(inspection.Config, backend.Options{}); e.backend != nil {
-		e.readKey = e.backend.Transit.ReadKey
+		e.readKey = e.readPinnedKey
 	}
 	return report.Check{}
 }

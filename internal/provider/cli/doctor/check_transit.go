@@ -9,12 +9,12 @@ import (
 	"strings"
 
 	"github.com/baokms/baokms/api/report"
+	"github.com/baokms/baokms/internal/identity"
 	"github.com/baokms/baokms/internal/policy"
 	"github.com/baokms/baokms/internal/provider/config"
 	"github.com/baokms/baokms/internal/provider/fault"
 	"github.com/baokms/baokms/internal/provider/openbao"
 	"github.com/baokms/baokms/internal/provider/status"
-	"github.com/baokms/baokms/internal/provider/store"
 	"github.com/baokms/baokms/internal/provider/transit"
 )
 
@@ -46,21 +46,37 @@ func (e *checkEnv) diagnoseKeyReadError(err error) report.Check {
 	f := failFromFault(err)
 	switch {
 	case fault.CauseOf(err) == fault.KeyUnverified:
-		f.Reason = reasonEndpointUnverified
+		return failVerification(err)
 	case fault.CauseOf(err) == fault.KeyUnsupported:
 		f.Reason = string(status.ProfileInvalid)
 	case fault.CauseOf(err) != fault.KeyMissing:
 	case errors.Is(err, openbao.ErrNoMount):
 		f.NextStep += e.missingMountAdvice()
-	case e.detectState() != stateAbsent:
+	case e.isKeyInUse():
 		f.NextStep = "correct transit.keyName, or restore the key from an OpenBao backup; never re-create the key"
 	}
 	return f
 }
 
+// failVerification returns the failed check for an error with the cause fault.KeyUnverified.
+func failVerification(err error) report.Check {
+	if contradiction, ok := errors.AsType[*identity.Contradiction](err); ok {
+		return failFromProblem(string(status.PinMismatch), status.PinMismatchProblem(contradiction))
+	}
+	f := failFromFault(err)
+	f.Reason = reasonEndpointUnverified
+	return f
+}
+
+// isKeyInUse reports whether the node's state or the pin shows that the key has existed, so that
+// data may depend on it.
+func (e *checkEnv) isKeyInUse() bool {
+	return e.detectState() != stateAbsent || !e.config.Pin().IsZero()
+}
+
 // missingMountAdvice returns the text to append to the remedy when the mount does not exist.
 func (e *checkEnv) missingMountAdvice() string {
-	if e.detectState() == stateAbsent {
+	if !e.isKeyInUse() {
 		return ", or enable the Transit engine at that path"
 	}
 	return "; if the mount was deleted, restore OpenBao from a backup and never re-create the key"
@@ -80,7 +96,8 @@ func (e *checkEnv) chooseRemedy(v transit.ProfileViolation) string {
 	return "no encrypted data is lost: keep the key, set migration.allowExportableKey and migrate to a new key (docs/migrate-key.md); " + caution
 }
 
-// checkProfile validates the key's settings. It also warns about migration.allowExportableKey.
+// checkProfile validates the key's settings. It also warns about disabled safeguards and about
+// migration.allowExportableKey.
 func checkProfile(_ context.Context, e *checkEnv) report.Check {
 	var findings, steps []string
 	byFix := map[string][]string{}
@@ -92,8 +109,11 @@ func checkProfile(_ context.Context, e *checkEnv) report.Check {
 		}
 		byFix[fix] = append(byFix[fix], v.Field)
 	}
-	if len(steps) == 0 && e.config.Migration.AllowExportableKey {
-		warning := status.ExportableKeyProblem()
+	warning := e.key.ProfileWarning()
+	if warning == nil && e.config.Migration.AllowExportableKey {
+		warning = status.ExportableKeyProblem()
+	}
+	if len(steps) == 0 && warning != nil {
 		return newWarning(warning.Code, warning.Summary, warning.NextStep)
 	}
 	switch len(steps) {
@@ -162,9 +182,7 @@ func checkRoundTrip(ctx context.Context, e *checkEnv) report.Check {
 			fmt.Sprintf("lower min_encryption_version in OpenBao to %d, or wait until this node has promoted version %d",
 				v, e.metadata.MinEncryption))
 	}
-	if !e.config.State.InMemory() && e.loadState(ctx).Registry != nil {
-		e.backend.Transit.SetCanary(transit.DecodeCanary(store.ReadCanary(e.config.State.Path), e.registry))
-	}
+	e.useSavedCanary(ctx)
 	err := e.backend.Transit.RoundTrip(ctx, active.Binding)
 	if err == nil {
 		return e.compareEndpoints(ctx, fmt.Sprintf("encrypted and decrypted with version %d", v))
@@ -174,7 +192,7 @@ func checkRoundTrip(ctx context.Context, e *checkEnv) report.Check {
 	case fault.ResponseOverLimit, fault.ResponseInvalid, fault.CiphertextRejected:
 		f.Reason = string(status.DeepProbeInvalid)
 	case fault.KeyUnverified:
-		f.Reason = reasonEndpointUnverified
+		return failVerification(err)
 	case fault.RequestRejected, fault.VersionBlocked:
 		f.Reason = string(status.DeepProbeFailed)
 	}
@@ -196,11 +214,6 @@ func (e *checkEnv) compareEndpoints(ctx context.Context, message string) report.
 		slices.Sort(findings)
 		return newFailure(reasonEndpointUnverified, "some endpoints failed key verification: "+strings.Join(findings, "; "),
 			"remove servers that are not members of the cluster from openbao.address, or restore the original key")
-	}
-	if e.config.Transit.MountAccessor == "" {
-		if accessor, err := e.backend.Transit.MountAccessor(ctx); err == nil {
-			message += "; to pin this mount, set transit.mountAccessor to " + accessor
-		}
 	}
 	return newPass(message)
 }

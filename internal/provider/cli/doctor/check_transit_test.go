@@ -32,9 +32,10 @@ func TestCheckProfile(t *testing.T) {
 		{"soft-deleted", func(k *transit.Key) { k.SoftDeleted = true }, wantFail("profile_invalid", "soft_deleted")},
 		{"unknown type", func(k *transit.Key) { k.Type = testSecret }, wantFail("profile_invalid", "aes256-gcm96")},
 		{"automatic rotation", func(k *transit.Key) { k.AutoRotatePeriod = 24 * time.Hour }, passing},
+		{"deletable", func(k *transit.Key) { k.DeletionAllowed = true }, wantWarn("key_safeguard_disabled", "deletion_allowed")},
 		{"same remedy", func(k *transit.Key) { k.ConvergentEncryption, k.Derived = true, true }, wantFail("profile_invalid")},
 		{"different remedies", func(k *transit.Key) {
-			k.Exportable, k.AllowPlaintextBackup, k.DeletionAllowed, k.AutoRotatePeriod = true, true, true, 90*time.Minute
+			k.Exportable, k.AllowPlaintextBackup, k.SoftDeleted, k.AutoRotatePeriod = true, true, true, 90*time.Minute
 		}, wantFail("profile_invalid")},
 	} {
 		k := validKey()
@@ -62,7 +63,9 @@ func TestCheckProfileWithAllowExportableKey(t *testing.T) {
 	k.Exportable, k.AllowPlaintextBackup = true, true
 	wantWarn("exportable_key_allowed").assert(t, "exportable key", checkProfile(t.Context(), e))
 	k.DeletionAllowed = true
-	wantFail("profile_invalid", "deletion_allowed").assert(t, "deletable key", checkProfile(t.Context(), e))
+	wantWarn("key_safeguard_disabled", "deletion_allowed").assert(t, "deletable key", checkProfile(t.Context(), e))
+	k.SoftDeleted = true
+	wantFail("profile_invalid", "soft_deleted").assert(t, "soft-deleted key", checkProfile(t.Context(), e))
 }
 
 // newStateEnv returns a checkEnv with a temporary state directory. For each suffix, it creates an

@@ -141,6 +141,7 @@ const (
 	transitKey         = report.CheckTransitKey
 	transitProfile     = report.CheckTransitProfile
 	transitUpsert      = report.CheckTransitUpsert
+	transitPin         = "transit.pin"
 	transitRoundTrip   = report.CheckTransitRoundTrip
 	registryState      = report.CheckRegistryState
 	registryCheckpoint = report.CheckRegistryCheckpoint
@@ -159,7 +160,7 @@ const (
 // allChecks lists the checks of the doctor command in report order.
 var allChecks = []string{
 	configValid, configPermissions, podVolumes, openbaoReachable, openbaoTLS, authMaterial, authExpiry, authLogin, authPolicy,
-	transitKey, transitProfile, transitUpsert, transitRoundTrip,
+	transitKey, transitProfile, transitUpsert, transitRoundTrip, transitPin,
 	registryState, registryCheckpoint, registryMetadata, keyIDs, statusConsistency,
 	socketPath, socketKMS, encryptionKMS, encryptionIdentity, apiServerUsage, apiServerWrites, clockSkew,
 }
@@ -191,6 +192,8 @@ var checkTable = []check{
 	{socketPath, report.ImpactSafety, []string{configValid}, checkSocketPath},
 	{socketKMS, report.ImpactAvailability, []string{configValid}, checkSocketKMS},
 	{statusConsistency, report.ImpactSafety, []string{registryState, socketKMS}, checkConsistency},
+	// The values to pin are printed only for a key that agrees with everything that the node knows.
+	{transitPin, report.ImpactSafety, []string{registryMetadata, keyIDs, transitRoundTrip}, checkPin},
 
 	{encryptionKMS, report.ImpactAvailability, []string{configValid}, checkEncryptionProvider},
 	{encryptionIdentity, report.ImpactSafety, []string{configValid}, checkEncryptionIdentity},
