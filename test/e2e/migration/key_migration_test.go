@@ -112,7 +112,7 @@ func TestKeyMigrationFromMistypedIdentity(t *testing.T) {
 	second.Options.ClusterID = first.Options.ClusterID
 	both := []*keyMigration{correct, mistyped}
 	for _, m := range both {
-		must.Succeed(t, m.old.Provider.Restart(t.Context())) // clears identity_drift
+		must.Succeed(t, m.old.Provider.Restart(t.Context())) // clears identity_drift if there is no pin
 		m.startNewProvider(first.OpenBao, first.Options.TransitKey)
 	}
 	reloadAll("prepare", both...)
@@ -135,6 +135,8 @@ func TestKeyMigrationInMemoryMode(t *testing.T) {
 		framework.APIServerOptions{Etcd: testenv.Etcd(t, framework.EtcdOptions{}), StartupPath: "/livez"})
 	correct, _, _ := strings.Cut(m.readOldConfig(), "\nstate:")
 	correct += "\nstate: {mode: memory}\n"
+	// Only a provider without a pin stops for the other identity's data.
+	correct = regexp.MustCompile(`(?m)^ +(mountAccessor|pinnedVersion|number|createdAt):.*`).ReplaceAllString(correct, "")
 	mistyped := regexp.MustCompile(`(?m)^ +fingerprint: .*`).ReplaceAllString(correct, "")
 	mistyped = regexp.MustCompile(`clusterId: .*`).ReplaceAllString(mistyped, "clusterId: workload-typo")
 	must.Succeed(t, m.createSecret("correct"))

@@ -2,6 +2,7 @@ package startup
 
 import (
 	"encoding/base64"
+	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -125,7 +126,8 @@ func assertRefusesKey(t *testing.T, p *framework.Provider, field string) {
 	var err error
 	poll.Until(t, "the socket is bound", func() bool {
 		_, err = encrypt(t, p)
-		return status.Code(err) != codes.Unavailable
+		_, unreachable := errors.AsType[*kms.UnreachableError](err)
+		return !unreachable
 	})
 	if status.Code(err) != codes.FailedPrecondition {
 		t.Fatalf("Encrypt returned %v, want FailedPrecondition", err)
