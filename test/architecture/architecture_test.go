@@ -5,7 +5,10 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"os"
 	"os/exec"
+	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -16,6 +19,8 @@ const module = "github.com/baokms/baokms/"
 // goPackage is the output of `go list` for one package.
 type goPackage struct {
 	ImportPath string
+	Dir        string
+	GoFiles    []string
 	Imports    []string
 	Deps       []string
 	Standard   bool
@@ -25,7 +30,7 @@ type goPackage struct {
 // is true. Imports of test files are ignored.
 func listPackages(t *testing.T, deps bool, patterns ...string) map[string]goPackage {
 	t.Helper()
-	args := []string{"list", "-json=ImportPath,Imports,Deps,Standard"}
+	args := []string{"list", "-json=ImportPath,Dir,GoFiles,Imports,Deps,Standard"}
 	if deps {
 		args = append(args, "-deps")
 	}
@@ -185,14 +190,26 @@ var impurePackages = []string{
 	"os", "net", "net/http", "io/ioutil", "log", "log/slog", "math/rand", "math/rand/v2", "crypto/rand", "sync", "context", "syscall",
 }
 
+// clockCall matches the functions of package time that read a clock or wait.
+var clockCall = regexp.MustCompile(`\btime\.(Now|Since|Until|Sleep|After|AfterFunc|Tick|NewTimer|NewTicker)\b`)
+
 // Pure packages import only each other and standard library packages that neither perform I/O nor
 // read a clock.
 func TestProviderDecisionLogicIsPure(t *testing.T) {
 	pure := []string{module + "internal/identity", module + "internal/provider/registry", module + "internal/provider/problem"}
 	all := listPackages(t, true, pure...)
 	for _, path := range pure {
+		for _, name := range all[path].GoFiles {
+			source, err := os.ReadFile(filepath.Join(all[path].Dir, name))
+			if err != nil {
+				t.Fatal(err)
+			}
+			if call := clockCall.Find(source); call != nil {
+				t.Errorf("%s must be pure, but %s uses %s", path, name, call)
+			}
+		}
 		for _, imported := range all[path].Imports {
-			if imported == "time" || slices.Contains(impurePackages, imported) {
+			if slices.Contains(impurePackages, imported) {
 				t.Errorf("%s must be pure, but imports %s", path, imported)
 			}
 			if !all[imported].Standard && !slices.Contains(pure, imported) {

@@ -254,7 +254,8 @@ func TestPinSurvivesKeyLifecycle(t *testing.T) {
 
 	raiseMinimums(t, bao, 2)
 	startNewNode(2, second)
-	must.Succeed(t, bao.Root().Do(t.Context(), http.MethodPost, bao.Mount()+"/keys/"+bao.Key()+"/trim", fields{"min_available_version": 2}, nil))
+	trim := bao.Mount() + "/keys/" + bao.Key() + "/trim"
+	must.Succeed(t, bao.Root().Do(t.Context(), http.MethodPost, trim, fields{"min_available_version": 2}, nil))
 	startNewNode(2, second)
 
 	requestSnapshot(t, bao, http.MethodPost, snapshot)
