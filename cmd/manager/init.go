@@ -114,7 +114,7 @@ func addFlag(cmd *cobra.Command, f setup.Option) {
 	switch {
 	case f.Choices != nil:
 		cli.RegisterCompletion(cmd, f.Name, cobra.ShellCompDirectiveNoFileComp, f.Choices...)
-	case f.Name == "ca", f.Name == "migrate-from", f.Name == "talos-config":
+	case f.Name == "ca", f.Name == "enroll", f.Name == "migrate-from", f.Name == "talos-config":
 		cli.RegisterCompletion(cmd, f.Name, cobra.ShellCompDirectiveDefault)
 	case f.Name == "dir":
 		cli.RegisterCompletion(cmd, f.Name, cobra.ShellCompDirectiveFilterDirs)

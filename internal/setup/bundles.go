@@ -22,9 +22,12 @@ func (c *cluster) buildBundle(node string, files map[string][]byte) (*bundle.Bun
 	b.addProviderFile(configFile, c.instance.ConfigPath(), c.configText)
 	b.addProviderFile(caFile, c.CACertFile, c.serverCA)
 	for _, credential := range c.credentials() {
-		if content := files[credentialFile(node, credential.name)]; len(content) > 0 {
+		switch content := files[credentialFile(node, credential.name)]; {
+		case findPublicKey(content) != nil:
+			b.addTPMKey(credential.path, content)
+		case len(content) > 0:
 			b.addProviderFile(credential.name, credential.path, content)
-		} else {
+		default:
 			b.ExternalFiles = append(b.ExternalFiles, credential.path)
 		}
 	}

@@ -71,7 +71,7 @@ func issueCertificate(template *x509.Certificate, key crypto.Signer, issuer *key
 }
 
 // ensureCertificates returns the files of the client CA and of each node's certificate.
-func (o *Options) ensureCertificates(dir *directory, now time.Time) ([]file, error) {
+func (c *cluster) ensureCertificates(dir *directory, now time.Time) ([]file, error) {
 	ca, err := ensureClientCA(dir, now)
 	if err != nil {
 		return nil, err
@@ -81,20 +81,32 @@ func (o *Options) ensureCertificates(dir *directory, now time.Time) ([]file, err
 		{clientCAKeyFile, 0o600, "secret; back it up and keep it off the nodes", slices.Concat(ca.keyPEM, ca.certPEM())},
 		{clientCAFile, 0o644, "", ca.certPEM()},
 	}
-	for _, node := range o.Nodes {
-		pair, err := o.ensureNodeCertificate(dir, node, ca, now)
+	for _, node := range c.Nodes {
+		keyPEM, certPEM, err := c.ensureNodeFiles(dir, node, ca, now)
 		if err != nil {
 			return nil, fmt.Errorf("issuing the certificate of %s: %w", node, err)
 		}
-		certPEM := pair.certPEM()
-		if o.CertKeyFile == "" {
-			certPEM = append(certPEM, pair.keyPEM...)
-		}
 		files = append(files,
-			file{credentialFile(node, keyFile), 0o600, "", pair.keyPEM},
+			file{credentialFile(node, keyFile), 0o600, "", keyPEM},
 			file{credentialFile(node, certFile), 0o600, "", certPEM})
 	}
 	return files, nil
+}
+
+// ensureNodeFiles returns the content of a node's keyFile and certFile.
+func (c *cluster) ensureNodeFiles(dir *directory, node string, ca *keyPair, now time.Time) (keyPEM, certPEM []byte, err error) {
+	if keyPEM = c.nodeKey(dir, node); findPublicKey(keyPEM) != nil {
+		certPEM, err = c.ensureTPMCertificate(dir, node, ca, now)
+		return keyPEM, certPEM, err
+	}
+	pair, err := c.ensureNodeCertificate(dir, node, ca, now)
+	if err != nil {
+		return nil, nil, err
+	}
+	if certPEM = pair.certPEM(); c.CertKeyFile == "" {
+		certPEM = append(certPEM, pair.keyPEM...)
+	}
+	return pair.keyPEM, certPEM, nil
 }
 
 func ensureClientCA(dir *directory, now time.Time) (*keyPair, error) {
@@ -117,20 +129,34 @@ func ensureClientCA(dir *directory, now time.Time) (*keyPair, error) {
 // ensureNodeCertificate keeps a certificate for the first half of its lifetime. Renewal keeps the
 // key, so that a running provider never reads a mismatched pair of files.
 func (o *Options) ensureNodeCertificate(dir *directory, node string, ca *keyPair, now time.Time) (*keyPair, error) {
-	lifetime := time.Duration(o.CertDays) * day
 	var key crypto.Signer
 	current, err := parseKeyPair(dir.files[credentialFile(node, certFile)], dir.files[credentialFile(node, keyFile)])
-	if err == nil && current.cert.CheckSignatureFrom(ca.cert) == nil && current.cert.Subject.CommonName == node {
-		if remaining := current.cert.NotAfter.Sub(now); remaining > lifetime/2 && remaining <= lifetime+clockSkew {
+	if err == nil && isIssuedTo(current.cert, node, ca) {
+		if !o.needsRenewal(current.cert, now) {
 			return current, nil
 		}
 		key = current.key
 	}
-	return issueCertificate(&x509.Certificate{
-		Subject:   pkix.Name{CommonName: node},
-		NotBefore: now.Add(-clockSkew), NotAfter: now.Add(lifetime),
+	return issueCertificate(o.newNodeTemplate(node, now), key, ca)
+}
+
+func isIssuedTo(cert *x509.Certificate, commonName string, ca *keyPair) bool {
+	return cert.CheckSignatureFrom(ca.cert) == nil && cert.Subject.CommonName == commonName
+}
+
+func (o *Options) certLifetime() time.Duration { return time.Duration(o.CertDays) * day }
+
+func (o *Options) needsRenewal(cert *x509.Certificate, now time.Time) bool {
+	remaining := cert.NotAfter.Sub(now)
+	return remaining <= o.certLifetime()/2 || remaining > o.certLifetime()+clockSkew
+}
+
+func (o *Options) newNodeTemplate(commonName string, now time.Time) *x509.Certificate {
+	return &x509.Certificate{
+		Subject:   pkix.Name{CommonName: commonName},
+		NotBefore: now.Add(-clockSkew), NotAfter: now.Add(o.certLifetime()),
 		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
-	}, key, ca)
+	}
 }
 
 // readServerCA returns the certificates in the --ca file, without any surrounding text.

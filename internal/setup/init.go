@@ -166,6 +166,7 @@ type cluster struct {
 	serverCA   []byte
 	groups     []resourceGroup
 	talos      talosAPIServer
+	enrollment enrollment
 }
 
 func newCluster(o Options) (*cluster, error) {

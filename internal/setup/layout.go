@@ -25,9 +25,10 @@ const (
 	encryptionDir  = "/etc/kubernetes/openbao-kms"
 	encryptionPath = encryptionDir + "/encryption-config.yaml"
 
-	unitDir     = "/etc/systemd/system"
-	sysusersDir = "/etc/sysusers.d"
-	tmpfilesDir = "/etc/tmpfiles.d"
+	unitDir      = "/etc/systemd/system"
+	sysusersDir  = "/etc/sysusers.d"
+	tmpfilesDir  = "/etc/tmpfiles.d"
+	tpmRulesPath = "/etc/udev/rules.d/70-openbao-kms-tpm.rules"
 	// rancherPath is the format of the drop-in file path. The argument is "k3s" or "rke2".
 	rancherPath = "/etc/rancher/%s/config.yaml.d/openbao-kms.yaml"
 
@@ -71,6 +72,8 @@ const gitignore = `# Bundles and private/ contain credentials. Only the followin
 const (
 	certFile           = "client.pem"
 	keyFile            = "client-key.pem"
+	tpmPublicKeyFile   = "tpm-public-key.pem"
+	tpmRulesFile       = "tpm.rules"
 	jwtFile            = "jwt"
 	secretIDFile       = "secret-id"
 	unitFile           = "bao-kms-provider.service"

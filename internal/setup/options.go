@@ -56,6 +56,9 @@ type Options struct {
 	Image           string
 	UserID, GroupID int
 
+	// Enroll is the path of a certificate request from `bao-kms-provider tpm-request`.
+	Enroll string
+
 	TalosConfig string
 	NewCluster  bool
 
@@ -226,6 +229,8 @@ func (o *Options) Flags() []Option {
 			Help: "PEM file of the CA that verifies OpenBao's certificate"},
 		{Name: "nodes", Value: &o.Nodes,
 			Help: "Names of the control-plane nodes to add; by default, all nodes share one bundle"},
+		{Name: "enroll", Value: &o.Enroll, perRun: true,
+			Help: "File with a node's request from 'bao-kms-provider tpm-request'; signs it and revokes the node's previous key"},
 		{Name: "dir", Value: &o.Dir, perRun: true,
 			Help: "Output directory; defaults to NAME"},
 		{Name: "for", Value: &o.For, immutable: true, Choices: []string{Systemd, StaticPod, K3s, RKE2, Talos},

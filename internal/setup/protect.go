@@ -30,7 +30,7 @@ func hasExpectedContent(name string, content []byte) bool {
 		return err == nil
 	case name == clientCAFile, name == clientCAKeyFile, base == certFile, base == keyFile:
 		block, _ := pem.Decode(content)
-		return block != nil && (block.Type == "CERTIFICATE" || block.Type == "EC PARAMETERS" || strings.HasSuffix(block.Type, "PRIVATE KEY"))
+		return block != nil && (block.Type == "CERTIFICATE" || block.Type == "EC PARAMETERS" || strings.HasSuffix(block.Type, " KEY"))
 	case base == jwtFile, base == secretIDFile:
 		return tokenSyntax.Match(content)
 	case name == migrateFromFile:

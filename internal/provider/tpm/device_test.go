@@ -72,7 +72,7 @@ func TestDeniedAccessNamesGroupAndUnit(t *testing.T) {
 }
 
 func FuzzParseKey(f *testing.F) {
-	block, _ := pem.Decode(must.Value(os.ReadFile("../../../test/e2e/tpm/testdata/openssl-key.pem")))
+	block, _ := pem.Decode(must.Value(os.ReadFile("../../../test/e2e/tpm/testdata/openssl/key.pem")))
 	for i := range block.Bytes {
 		damaged := append([]byte(nil), block.Bytes...)
 		damaged[i] ^= 0xff

@@ -74,14 +74,14 @@ func TestObjectsOfKilledProcessAreUnloaded(t *testing.T) {
 	chip.request(t, "cp-1", filepath.Join(t.TempDir(), "key.pem"))
 }
 
-// The files in testdata are the state of a swtpm, and a key that `openssl genpkey -provider tpm2`
+// testdata/openssl holds the state of a swtpm, and a key that `openssl genpkey -provider tpm2`
 // generated in it. The test also detects a change of the parent key, which would break every node.
 func TestKeyFromOpenSSLSigns(t *testing.T) {
 	t.Parallel()
 	chip := newEmulator(t)
-	must.Succeed(t, os.CopyFS(chip.stateDir, os.DirFS("testdata")))
+	must.Succeed(t, os.CopyFS(chip.stateDir, os.DirFS("testdata/openssl")))
 	chip.start(t)
-	chip.request(t, "cp-1", filepath.Join(chip.stateDir, "openssl-key.pem"))
+	chip.request(t, "cp-1", filepath.Join(chip.stateDir, "key.pem"))
 }
 
 func TestRequestNeverReplacesKeyFile(t *testing.T) {

@@ -1,0 +1,139 @@
+package setup
+
+import (
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/x509"
+	"encoding/pem"
+	"slices"
+	"time"
+
+	"github.com/baokms/baokms/internal/bundle"
+	"github.com/baokms/baokms/internal/provider/cli/output"
+	"github.com/baokms/baokms/internal/setup/provision"
+)
+
+// The keyFile of an enrolled node holds the public key of its TPM instead of a private key. A single
+// write therefore records the enrollment and deletes the file key. See docs/install/tpm.md.
+
+const publicKeyType = "PUBLIC KEY"
+
+// enrollment holds the only two values that init takes from a certificate request.
+type enrollment struct {
+	node string
+	// publicKey is in PEM format.
+	publicKey []byte
+}
+
+// readEnrollment verifies the request in o.Enroll. It returns the zero value if that is unset.
+func (p flagProblems) readEnrollment(o *Options) enrollment {
+	if o.Enroll == "" {
+		return enrollment{}
+	}
+	const fix = "use the output of 'bao-kms-provider tpm-request NODE' on the node"
+	content, text := readInput(o.Enroll)
+	request := parseRequest(content)
+	switch {
+	case o.isStaticPod():
+		p.add("enroll", "is not supported for "+o.For+", because only a privileged container can use the TPM", "omit it")
+	case !o.issuesCertificates():
+		p.add("enroll", "requires certificates that init issues", "have your own CA sign the request; see "+docsURL+"install/tpm.md#without-init")
+	case o.CertKeyFile == "" || o.CertKeyFile == o.CertFile:
+		p.add("enroll", "requires a separate key file", "set auth.cert.keyFile in "+configFile+" to "+keyPath)
+	case text != "":
+		p.add("enroll", "refers to a file that "+text, fix)
+	case request == nil:
+		p.add("enroll", "is not a correctly signed certificate request for a P-256 key", fix)
+	// With a mistyped name, the node's file key would stay valid.
+	case request.Subject.CommonName == anyNode || !slices.Contains(o.Nodes, request.Subject.CommonName):
+		p.add("enroll", "is for a node that has no bundle of its own",
+			"run tpm-request with one of the nodes in "+settingsFile+", or add the node with --nodes")
+	default:
+		return enrollment{request.Subject.CommonName, pem.EncodeToMemory(&pem.Block{Type: publicKeyType, Bytes: request.RawSubjectPublicKeyInfo})}
+	}
+	return enrollment{}
+}
+
+// parseRequest returns nil unless content is a PEM certificate request that its P-256 key has signed.
+func parseRequest(content []byte) *x509.CertificateRequest {
+	block, _ := pem.Decode(content)
+	if block == nil {
+		return nil
+	}
+	request, err := x509.ParseCertificateRequest(block.Bytes)
+	if err != nil || request.CheckSignature() != nil {
+		return nil
+	}
+	if key, ok := request.PublicKey.(*ecdsa.PublicKey); !ok || key.Curve != elliptic.P256() {
+		return nil
+	}
+	return request
+}
+
+// findPublicKey returns the DER public key in the content of an enrolled node's keyFile, or nil.
+func findPublicKey(keyPEM []byte) []byte {
+	if block, _ := pem.Decode(keyPEM); block != nil && block.Type == publicKeyType {
+		return block.Bytes
+	}
+	return nil
+}
+
+// nodeKey returns the content of the node's keyFile after this run's enrollment, or nil.
+func (c *cluster) nodeKey(dir *directory, node string) []byte {
+	if node == c.enrollment.node {
+		return c.enrollment.publicKey
+	}
+	return dir.files[credentialFile(node, keyFile)]
+}
+
+// commonName returns the name under which a node logs in.
+func (c *cluster) commonName(dir *directory, node string) string {
+	if public := findPublicKey(c.nodeKey(dir, node)); public != nil {
+		return provision.TPMName(node, public)
+	}
+	return node
+}
+
+// ensureTPMCertificate is like ensureNodeCertificate for an enrolled node, and returns PEM.
+func (c *cluster) ensureTPMCertificate(dir *directory, node string, ca *keyPair, now time.Time) ([]byte, error) {
+	name := c.commonName(dir, node)
+	if block, _ := pem.Decode(dir.files[credentialFile(node, certFile)]); block != nil {
+		if current, err := x509.ParseCertificate(block.Bytes); err == nil && isIssuedTo(current, name, ca) && !c.needsRenewal(current, now) {
+			return encodeCertificate(current.Raw), nil
+		}
+	}
+	public, err := x509.ParsePKIXPublicKey(findPublicKey(c.nodeKey(dir, node)))
+	if err != nil {
+		return nil, err
+	}
+	der, err := x509.CreateCertificate(rand.Reader, c.newNodeTemplate(name, now), ca.cert, public, ca.key)
+	return encodeCertificate(der), err
+}
+
+// addTPMKey makes the installer copy the node's TPM key to target, and give the provider the device.
+func (b *bundleBuilder) addTPMKey(target string, publicKey []byte) {
+	b.data.UsesTPM = true
+	b.addProviderFile(tpmPublicKeyFile, target, publicKey)
+	b.File(tpmPublicKeyFile).Source = bundle.TPMKeyPath
+	b.addTemplate(tpmRulesFile, bundle.File{Name: tpmRulesFile, Role: bundle.RoleSystem, Target: tpmRulesPath, Mode: 0o644})
+}
+
+// enrollmentSteps returns the steps that complete this run's enrollment, if any.
+func (c *cluster) enrollmentSteps(dir *directory) (steps []output.Step) {
+	node := c.enrollment.node
+	if node == "" {
+		return nil
+	}
+	install := output.Step{Text: "Install the new bundle on " + node + " now. A provider with its previous key stops working when its token expires"}
+	if c.For == Systemd && !c.isKeyMigration() {
+		install.Commands = []string{"ssh " + node + " sudo kubectl baokms install - < " + shellQuote(dir.join(node+".tar"))}
+	}
+	steps = append(steps, install)
+	if slices.Contains(c.Nodes, anyNode) {
+		steps = append(steps, output.Step{
+			Text: "The shared credential in " + anyNode + ".tar is still valid. When no node uses it, run init with --remove " + anyNode,
+		})
+	}
+	return steps
+}
