@@ -95,6 +95,24 @@ func (c *cluster) commonName(dir *directory, node string) string {
 	return node
 }
 
+// addTPMKeys gives the enrolled nodes their names in the role. It also lists the file key that this
+// run revokes, so that a run without a token can verify the revocation.
+func (c *cluster) addTPMKeys(spec *provision.Spec, dir *directory) {
+	if !c.issuesCertificates() {
+		return
+	}
+	spec.Names = nil
+	for _, node := range c.Nodes {
+		spec.Names = append(spec.Names, c.commonName(dir, node))
+	}
+	if node := c.enrollment.node; node != "" {
+		spec.Enrolled = node
+		spec.RemovedNodes = append(spec.RemovedNodes, provision.Node{
+			Name: node, Secret: dir.files[credentialFile(node, keyFile)], Certificate: dir.files[credentialFile(node, certFile)],
+		})
+	}
+}
+
 // ensureTPMCertificate is like ensureNodeCertificate for an enrolled node, and returns PEM.
 func (c *cluster) ensureTPMCertificate(dir *directory, node string, ca *keyPair, now time.Time) ([]byte, error) {
 	name := c.commonName(dir, node)
@@ -120,16 +138,14 @@ func (b *bundleBuilder) addTPMKey(target string, publicKey []byte) {
 }
 
 // enrollmentSteps returns the steps that complete this run's enrollment, if any.
-func (c *cluster) enrollmentSteps(dir *directory) (steps []output.Step) {
+func (c *cluster) enrollmentSteps() (steps []output.Step) {
 	node := c.enrollment.node
 	if node == "" {
 		return nil
 	}
-	install := output.Step{Text: "Install the new bundle on " + node + " now. A provider with its previous key stops working when its token expires"}
-	if c.For == Systemd && !c.isKeyMigration() {
-		install.Commands = []string{"ssh " + node + " sudo kubectl baokms install - < " + shellQuote(dir.join(node+".tar"))}
-	}
-	steps = append(steps, install)
+	steps = append(steps, output.Step{
+		Text: "Install the new bundle on " + node + " now. A provider with the node's previous key stops working when its token expires",
+	})
 	if slices.Contains(c.Nodes, anyNode) {
 		steps = append(steps, output.Step{
 			Text: "The shared credential in " + anyNode + ".tar is still valid. When no node uses it, run init with --remove " + anyNode,

@@ -96,7 +96,7 @@ func newRun(o Options) (*run, error) {
 	if err := dir.checkWritable(slices.Concat(r.files, archives)); err != nil {
 		return nil, err
 	}
-	r.spec = r.newSpec(r.contents(), dir.readIntent())
+	r.spec = r.newSpec(dir, r.contents())
 	r.report = &output.Report{
 		Provider: &report.Provider{Name: r.ProviderName, Version: r.Build.Version, Fingerprint: r.config.Fingerprint()},
 		OpenBao:  &output.OpenBao{Namespace: r.Namespace, Changes: []output.OpenBaoChange{}},
@@ -289,6 +289,7 @@ func (c *cluster) nextSteps(dir *directory, bundles []*bundle.Bundle) []output.S
 		steps = append(steps, output.Step{Text: fmt.Sprintf("Some bundles have no credential. Provide it on each node, or run init again "+
 			"when it is in %s/NODE. See %sinstall/credentials.md", credentialDir, docsURL)})
 	}
+	steps = append(steps, c.enrollmentSteps()...)
 	return append(steps, c.installStep(dir), output.Step{
 		Text: "Back up the output directory. Its .gitignore keeps Git from adding the bundles and private/, so back those up separately",
 	})

@@ -52,7 +52,7 @@ func (o *Options) describeIgnoredEnvironment() (warnings []string) {
 
 // newSpec returns what the cluster needs in OpenBao. contents holds the directory's files by name,
 // including those that this run has generated.
-func (c *cluster) newSpec(contents map[string][]byte, intent *provision.Intent) *provision.Spec {
+func (c *cluster) newSpec(dir *directory, contents map[string][]byte) *provision.Spec {
 	describeNodes := func(names []string) (nodes []provision.Node) {
 		for _, name := range names {
 			secret := map[string]string{"cert": keyFile, "jwt": jwtFile, "approle": secretIDFile}[c.AuthMethod]
@@ -62,13 +62,15 @@ func (c *cluster) newSpec(contents map[string][]byte, intent *provision.Intent) 
 		}
 		return nodes
 	}
-	return &provision.Spec{
+	spec := &provision.Spec{
 		Config: c.config, ServerCA: c.serverCA,
-		Intent: intent, UseExistingKey: c.UseExistingKey, Repin: c.Repin,
+		Intent: dir.readIntent(), UseExistingKey: c.UseExistingKey, Repin: c.Repin,
 		Nodes: describeNodes(c.Nodes), RemovedNodes: describeNodes(c.Remove),
 		Names: c.commonNames(), CIDRs: c.BoundCIDRs, Remove: c.Remove,
 		ClientCA: contents[clientCAFile], AddClientCA: c.addClientCA, IssuerKeys: contents[issuerFile],
 	}
+	c.addTPMKeys(spec, dir)
+	return spec
 }
 
 // configureOpenBao changes OpenBao as an administrator, or without a token only verifies it as a node.

@@ -43,7 +43,7 @@ func (s *Spec) listEdits(live *Role) []listEdit {
 	}
 	switch a := s.Config.Auth; {
 	case a.Cert != nil:
-		return append(edits, listEdit{"allowed_common_names", "name", nameList, live.Names, s.Names, s.removedNames()})
+		return append(edits, listEdit{"allowed_common_names", "name", nameList, live.Names, s.Names, s.revokedNames()})
 	case a.JWT != nil:
 		return append(edits, listEdit{"bound_audiences", "audience", plainList, live.Audiences, a.JWT.ExpectedAudience, s.removedNames()})
 	}
@@ -82,7 +82,11 @@ func (e listEdit) merge(role string) (mergedList, error) {
 		!slices.Contains(e.add, AnyAddress) && !slices.Contains(e.remove, AnyAddress) {
 		return result, newUnboundRoleError(role)
 	}
-	for _, entry := range e.remove {
+	remove, err := e.resolveRemovals(role)
+	if err != nil {
+		return result, err
+	}
+	for _, entry := range remove {
 		if i := slices.Index(result.entries, e.normalize(entry)); i >= 0 {
 			result.entries, result.removed = slices.Delete(result.entries, i, i+1), append(result.removed, entry)
 		}

@@ -38,6 +38,13 @@ func (s *Server) VerifyAsNode(ctx context.Context) (v Verification, err error) {
 	if err != nil {
 		return v, err
 	}
+	removed, _, err := s.logInAsNodes(ctx, spec.RemovedNodes)
+	if err != nil {
+		return v, err
+	}
+	if len(removed) > 0 && spec.Config.Auth.JWT == nil {
+		return v, problem.New(CodeNotRemoved, "there is no administrator's token, and the revoked credential of a node can still log in", administratorFix)
+	}
 	if len(sessions) == 0 {
 		return spec.decideWithoutLogin(v.Key, rejections)
 	}
@@ -47,13 +54,6 @@ func (s *Server) VerifyAsNode(ctx context.Context) (v Verification, err error) {
 			return v, problem.New(CodeLoginFailed, "there is no administrator's token, and "+joinList(rejections), administratorFix)
 		}
 		v.Warnings = rejections
-	}
-	removed, _, err := s.logInAsNodes(ctx, spec.RemovedNodes)
-	if err != nil {
-		return v, err
-	}
-	if len(removed) > 0 && spec.Config.Auth.JWT == nil {
-		return v, problem.New(CodeNotRemoved, "there is no administrator's token, and a removed node can still log in", administratorFix)
 	}
 
 	node := sessions[0]

@@ -65,7 +65,7 @@ func NewPlan(spec *Spec, state State) (*Plan, error) {
 		}
 	}
 	for _, entry := range spec.Remove {
-		if state.isKnown && !slices.Contains(p.revoked, entry) {
+		if state.isKnown && !slices.ContainsFunc(p.revoked, func(revoked string) bool { return revoked == entry || NodeOf(revoked) == entry }) {
 			p.warn("Removing %s revokes nothing, because the role %s has no such entry", entry, spec.rolePath())
 		}
 	}

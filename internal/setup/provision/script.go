@@ -38,7 +38,8 @@ func (p *Plan) Script(cli string) (string, error) {
 	err := scriptTemplate.Execute(&b, map[string]any{
 		"KeyPath": s.keyPath(), "CLI": cli, "Addresses": s.Config.OpenBao.Address, "Namespace": s.Config.OpenBao.Namespace,
 		"ServerName": s.Config.OpenBao.TLSServerName, "ServerCA": string(s.ServerCA), "Steps": steps,
-		"AnyAddress": AnyAddress, "UnboundRole": newUnboundRoleError(s.rolePath()).Error(),
+		"UnknownTPMKey": newUnknownTPMKeyError(s.rolePath(), "a node").Error(),
+		"AnyAddress":    AnyAddress, "UnboundRole": newUnboundRoleError(s.rolePath()).Error(),
 		"HasEdits": slices.ContainsFunc(p.Changes, func(c Change) bool { return len(c.edits) > 0 }),
 	})
 	return b.String(), err

@@ -46,10 +46,12 @@ type Spec struct {
 	// contradicts the pin.
 	UseExistingKey, Repin bool
 
-	// Nodes lists the nodes in the directory, and RemovedNodes those that leave it in this run.
+	// Nodes lists the nodes in the directory, and RemovedNodes those whose credential this run revokes.
 	Nodes, RemovedNodes []Node
 	// Names lists the common names that a cert role must admit.
 	Names []string
+	// Enrolled is the node whose TPMName in Names replaces its other TPM keys, or empty.
+	Enrolled string
 	// CIDRs lists the source addresses that the role must admit, as ParseCIDR accepts them.
 	CIDRs []string
 	// Remove lists the nodes, names, addresses and audiences that the role must no longer admit. To

@@ -25,25 +25,42 @@ func NodeOf(name string) string {
 	return node
 }
 
-// findSuperseded returns the live names that must leave the role, so that it admits one name for each
-// node in names and none for a removed node. A TPM key supersedes a file key, but only an enrollment
-// or a removal may supersede a TPM key, because the directory could be older than the role.
-func findSuperseded(role string, live, names, removed []string, enrolled string) (superseded []string, err error) {
-	for _, name := range names {
+// otherTPMKeys returns the entry of listEdit.remove that stands for every TPMName of the node, except
+// one that the edit adds.
+func otherTPMKeys(node string) string { return node + tpmSeparator + "*" }
+
+// revokedNames returns the names that a cert role must no longer admit. A TPM key always revokes its
+// node's file key, but only an enrollment or a removal revokes a TPM key.
+func (s *Spec) revokedNames() (names []string) {
+	for _, name := range s.removedNames() {
+		names = append(names, name, otherTPMKeys(name))
+	}
+	for _, name := range s.Names {
 		if node := NodeOf(name); node != name {
-			superseded = append(superseded, node)
+			names = append(names, node)
 		}
 	}
-	for _, name := range without(live, names) {
+	if s.Enrolled != "" {
+		names = append(names, otherTPMKeys(s.Enrolled))
+	}
+	return names
+}
+
+// resolveRemovals returns e.remove with the live names that its otherTPMKeys entries stand for. It
+// refuses to add a name for a node that has another TPM key, because the directory is then older
+// than the role, and would admit a revoked key again.
+func (e listEdit) resolveRemovals(role string) ([]string, error) {
+	remove := slices.Clone(e.remove)
+	for _, name := range without(e.live, e.add) {
 		switch node := NodeOf(name); {
-		case node == name:
-		case node == enrolled, slices.Contains(removed, node):
-			superseded = append(superseded, name)
-		case slices.ContainsFunc(names, func(wanted string) bool { return NodeOf(wanted) == node }):
+		case e.kind != nameList, node == name:
+		case slices.Contains(e.remove, otherTPMKeys(node)):
+			remove = append(remove, name)
+		case slices.ContainsFunc(e.add, func(added string) bool { return NodeOf(added) == node }):
 			return nil, newUnknownTPMKeyError(role, node)
 		}
 	}
-	return superseded, nil
+	return remove, nil
 }
 
 func newUnknownTPMKeyError(role, node string) *problem.Error {

@@ -19,7 +19,6 @@ import (
 // machine is a control-plane node without Kubernetes, in its own mount, PID and UTS namespaces. Its
 // /etc and /var/lib are on its disk, and its /dev/tpmrm0 is the socket of an emulator.
 type machine struct {
-	disk string
 	init *framework.Process
 }
 
@@ -53,7 +52,7 @@ func boot(t *testing.T, name, disk string, chip *emulator) *machine {
 		device = chip.socket
 	}
 	env := []string{"NAME=" + name, "DISK=" + disk, "TPM=" + device, "PROVIDER=" + binaries.Provider, "MANAGER=" + binaries.Manager}
-	m := &machine{disk: disk}
+	m := &machine{}
 	m.init = testenv.Run(t, env, "unshare", "--mount", "--uts", "--pid", "--mount-proc", "--kill-child", "sh", "testdata/boot.sh")
 	t.Cleanup(m.init.Kill)
 	poll.Until(t, "the machine to boot", func() bool {
@@ -71,7 +70,7 @@ func (m *machine) try(t *testing.T, input []byte, command string) (string, error
 	cmd := exec.CommandContext(t.Context(), "nsenter", "--mount="+namespaces+"mnt", "--uts="+namespaces+"uts",
 		"--pid="+namespaces+"pid_for_children", "sh", "-ec", command)
 	var stderr bytes.Buffer
-	cmd.Env, cmd.Stdin, cmd.Stderr = []string{"PATH=/run/bin:/usr/sbin:/usr/bin:/sbin:/bin"}, bytes.NewReader(input), &stderr
+	cmd.Env, cmd.Stdin, cmd.Stderr = []string{"PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"}, bytes.NewReader(input), &stderr
 	stdout, err := cmd.Output()
 	if err != nil {
 		err = fmt.Errorf("%s: %w\n%s%s", command, err, stdout, stderr.Bytes())

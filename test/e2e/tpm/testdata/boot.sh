@@ -23,6 +23,7 @@ chmod 755 "$root/dev" "$root/run" "$root/run/bin"
 mount --bind "$DISK/etc" /etc
 mount --rbind "$root/dev" /dev
 mount --rbind "$root/run" /run
+mount --rbind /run/bin /usr/local/bin
 mount --bind "$DISK/lib" /var/lib
 if [ -e /etc/tmpfiles.d/openbao-kms.conf ]; then
 	systemd-tmpfiles --create /etc/tmpfiles.d/openbao-kms.conf
