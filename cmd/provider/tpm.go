@@ -24,9 +24,9 @@ cleared, remove the file first. A running provider is not affected.`,
 		Args:    cobra.ExactArgs(1),
 	}
 	var o tpmrequest.Options
-	cmd.Flags().StringVar(&o.KeyFile, "key", bundle.TPMKeyPath, "`file` that holds the key, encrypted by the TPM")
+	cmd.Flags().StringVar(&o.KeyFile, "key-file", bundle.TPMKeyPath, "`file` that holds the key, encrypted by the TPM")
 	cmd.Flags().StringVar(&o.Device, "device", config.Default().TPM.Device, "`path` of the TPM, or of an emulator's Unix socket")
-	cli.RegisterCompletion(cmd, "key", cobra.ShellCompDirectiveDefault)
+	cli.RegisterCompletion(cmd, "key-file", cobra.ShellCompDirectiveDefault)
 	cli.RegisterCompletion(cmd, "device", cobra.ShellCompDirectiveDefault)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		o.Node = args[0]

@@ -71,7 +71,7 @@ func (e *emulator) use(t *testing.T, fn func(transport.TPM)) {
 // tryRequest runs tpm-request and returns its output. The error includes its standard error.
 func (e *emulator) tryRequest(t *testing.T, node, keyFile string) ([]byte, error) {
 	var stderr bytes.Buffer
-	cmd := exec.CommandContext(t.Context(), testenv.Binaries(t).Provider, "tpm-request", node, "--key", keyFile, "--device", e.socket)
+	cmd := exec.CommandContext(t.Context(), testenv.Binaries(t).Provider, "tpm-request", node, "--key-file", keyFile, "--device", e.socket)
 	cmd.Stderr = &stderr
 	stdout, err := cmd.Output()
 	if err != nil {

@@ -65,14 +65,14 @@ func (k contextKey) Sign(_ io.Reader, digest []byte, opts crypto.SignerOpts) ([]
 func readKey(device *tpm.Device, path string) (*tpm.Key, error) {
 	content, err := os.ReadFile(path)
 	if err != nil {
-		return nil, fmt.Errorf("reading the key: %w; run the command as root, or correct --key", err)
+		return nil, fmt.Errorf("reading the key: %w; run the command as root, or correct --key-file", err)
 	}
 	if block, _ := pem.Decode(content); block != nil && block.Type == tpm.PEMType {
 		if key, err := device.ParseKey(block.Bytes); err == nil {
 			return key, nil
 		}
 	}
-	return nil, fmt.Errorf("%s is %w; move it away to generate a new key, or correct --key", path, tpm.ErrUnsupportedKey)
+	return nil, fmt.Errorf("%s is %w; move it away to generate a new key, or correct --key-file", path, tpm.ErrUnsupportedKey)
 }
 
 func generateKey(ctx context.Context, device *tpm.Device, path string) (*tpm.Key, error) {
@@ -85,7 +85,7 @@ func generateKey(ctx context.Context, device *tpm.Device, path string) (*tpm.Key
 		return nil, err
 	}
 	if err := createFile(path, content); err != nil {
-		return nil, fmt.Errorf("saving the key: %w; run the command as root, or correct --key", err)
+		return nil, fmt.Errorf("saving the key: %w; run the command as root, or correct --key-file", err)
 	}
 	return key, nil
 }
