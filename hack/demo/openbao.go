@@ -67,7 +67,7 @@ func (d *clusterDemo) run(ctx context.Context, t *standaloneT) error {
 	}); err != nil {
 		return err
 	}
-	d.printCommand("bao-kms-provider init workload-a --address https://openbao.example.net:8200 --ca ca.pem …")
+	d.printCommand("kubectl baokms init workload-a --address https://openbao.example.net:8200 --ca ca.pem …")
 	d.printLine("The provider now receives ten Encrypt requests per second.")
 
 	d.printHeading("Operate the cluster under load")

@@ -44,10 +44,10 @@ func TestDebianPackageAsRoot(t *testing.T) {
 		return strings.Replace(script, from, to, 1)
 	}
 	runStep("Install the package", "apt install ./release/bao-kms-provider_*.deb\n")
-	runStep("Generate the configuration", mustReplace(guide("init"),
+	runStep("Generate the configuration", nodetest.InstallPlugin+mustReplace(guide("init"),
 		"--for static-pod --image registry.example.net/bao-kms-provider:v1.0.0", ""))
 	dir += "/workload-a"
-	runStep("Configure OpenBao", guide("configure-openbao"))
+	runStep("Back up OpenBao", guide("snapshot"))
 	runStep("Install the configuration", guide("extract-bundle", "install-files"))
 	runStep("Start the service", guide("systemd-service"))
 	runStep("Verify the provider", guide("verify-provider", "verify-key"))
@@ -56,7 +56,7 @@ func TestDebianPackageAsRoot(t *testing.T) {
 
 	runStep("Generate a second provider", "cp encryption-config-final.yaml current.yaml\n"+doctest.Code(t, docs.MigrateKey, "init"))
 	dir += "/workload-a-key2"
-	runStep("Create a second key with a version to retire", guide("configure-openbao", "extract-bundle")+`
+	runStep("Create a second key with a version to retire", guide("extract-bundle")+`
 export BAO_ADDR=https://openbao.example.net:8200
 bao write -f transit-kms/keys/workload-a-key2/rotate
 bao write transit-kms/keys/workload-a-key2/config min_encryption_version=2

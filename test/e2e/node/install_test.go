@@ -27,8 +27,6 @@ func TestInstallAsRoot(t *testing.T) {
 	nodetest.RunScript(t, n, "import images", "cd release\n"+doctest.Code(t, n.ReadDoc(t, "release.md"), "import-images"))
 
 	n.Run(t, "kubectl create secret generic before --from-literal=word=hello")
-	nodetest.RunTestdataScript(t, n, "openbao")
-	runInstallGuide(t, n, "configure-openbao")
 	runInstallGuide(t, n, "extract-bundle", "install-binary", "install-files")
 	runInstallGuide(t, n, "static-pod")
 	runInstallGuide(t, n, "verify-provider", "verify-key")
@@ -151,17 +149,20 @@ func testPowerFailure(t *testing.T, n *node.Node, outage time.Duration) {
 	}
 }
 
-// prepareStaticPodInstall copies the installation files to the node and adds the output of
-// `bao-kms-provider init`.
+// prepareStaticPodInstall copies the installation files to the node, starts OpenBao and adds the
+// output of `kubectl baokms init`.
 func prepareStaticPodInstall(t *testing.T, n *node.Node) {
 	t.Helper()
 	nodetest.CopyInstallFiles(t, n, t.TempDir())
-	nodetest.RunScript(t, n, "init", `
-		./bao-kms-provider init workload-a --address https://`+node.Address+`:8200 --ca ca.pem \
-			--for static-pod --image localhost/bao-kms-provider:v1.0.0 --provider-name openbao-kms-workload-a
+	nodetest.RunTestdataScript(t, n, "openbao")
+	nodetest.RunScript(t, n, "init", nodetest.AdminEnv+nodetest.InstallPlugin+`
+		mkdir workload-a
+		echo 'provider-name: openbao-kms-workload-a' > workload-a/init.yaml
+		kubectl baokms init workload-a --address https://`+node.Address+`:8200 --ca ca.pem \
+			--for static-pod --image localhost/bao-kms-provider:v1.0.0
 		# Promote a new key version on the second probe instead of after four minutes.
 		echo 'rotation: {requireStableObservationCount: 1, activationDelay: 1s}' >> workload-a/config.yaml
-		./bao-kms-provider init workload-a
+		kubectl baokms init workload-a
 		mv workload-a/* .`)
 }
 

@@ -21,9 +21,9 @@ func (o *OpenBao) InstallProvider() string {
 			o.t.Fatal(err)
 		}
 	}
-	o.Run("PATH=.:$PATH\n" + doctest.Code(o.t, docs.Install, "init") +
-		"cp bao-kms-provider bao-kms-manager workload-a; cd workload-a\n" +
-		doctest.Code(o.t, docs.Install, "configure-openbao"))
+	// kubectl finds a plugin only if no flag precedes its name, so remove Run's wrapper.
+	o.Run("unset -f kubectl; ln -sf " + InstallDir + "/bao-kms-manager /usr/local/bin/kubectl-baokms\n" +
+		doctest.Code(o.t, docs.Install, "init") + "cp bao-kms-provider bao-kms-manager workload-a")
 	o.Machine = o.StartMachine(o.t)
 	if err := os.CopyFS(o.Machine.Path(InstallDir), os.DirFS(o.Path(InstallDir+"/workload-a"))); err != nil {
 		o.t.Fatal(err)

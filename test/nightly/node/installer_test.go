@@ -15,7 +15,7 @@ import (
 const (
 	apiServerManifest  = "/etc/kubernetes/manifests/kube-apiserver.yaml"
 	printKubeadmConfig = "kubectl --namespace kube-system get configmap kubeadm-config -o jsonpath='{.data.ClusterConfiguration}'\n"
-	initStaticPod      = "bao-kms-provider init --address https://" + node.Address + ":8200 --ca ca.pem " +
+	initStaticPod      = "bao-kms-manager init --address https://" + node.Address + ":8200 --ca ca.pem " +
 		"--for static-pod --image localhost/bao-kms-provider:test --nodes node,other "
 	nodeBundle = "workload-a/node.tar"
 	// secretWord is the content of the Secret "canary".
@@ -34,7 +34,7 @@ func TestInstallerResumesAsRoot(t *testing.T) {
 	nodetest.RequireRoot(t)
 	t.Parallel()
 	n := startInstallerNode(t, "")
-	n.run(nodetest.AdminEnv + initStaticPod + "workload-a; sh -e workload-a/openbao.sh")
+	n.run(nodetest.AdminEnv + initStaticPod + "workload-a")
 	original := n.readSettings()
 
 	nodetest.AssertContains(t, n.install(0, nodeBundle+" --dry-run"), "restarts the API server", "Rewrite 1 object", "defragment")
@@ -67,7 +67,8 @@ func (n installerNode) testProviderUpdates() {
 	n.t.Helper()
 	const printState = "sha256sum /etc/openbao-kms/*; pgrep -f 'bao-kms-provide[r] serve'"
 	before := n.run(printState)
-	n.run(initStaticPod + "workload-a --dir other-identity --key-lineage-id other")
+	n.run(nodetest.AdminEnv + "mkdir other-identity; printf '%s\\n' 'key-lineage-id: other' 'auth-role: other' > other-identity/init.yaml\n" +
+		initStaticPod + "workload-a --dir other-identity --use-existing-key")
 	nodetest.AssertContains(n.t, n.install(4, "other-identity/node.tar"), "does not match the bundle")
 	nodetest.AssertContains(n.t, n.install(4, n.editBundle("client.pem", "CERTIFICATE", "DAMAGED")), "auth.material")
 	if after := n.run(printState); after != before {
@@ -98,7 +99,7 @@ func TestInstallerFailuresAsRoot(t *testing.T) {
 	t.Parallel()
 	const aescbcPrefix = "k8s:enc:aescbc:v1:old:"
 	n := startInstallerNode(t, enableAESCBC)
-	n.run(nodetest.AdminEnv + initStaticPod + "workload-a --migrate-from /etc/enc/enc.yaml; sh -e workload-a/openbao.sh")
+	n.run(nodetest.AdminEnv + initStaticPod + "workload-a --migrate-from /etc/enc/enc.yaml")
 	original, manifest := n.readSettings(), n.run("cat "+apiServerManifest)
 	for _, fault := range installerFaults {
 		t.Logf("fault: %s", fault.name)
@@ -143,7 +144,7 @@ var installerFaults = []struct {
 	{name: "truncated bundle", args: "<(head -c 5000 " + nodeBundle + ")", exitCode: 4, message: "not a valid bundle"},
 	{
 		name: "bundle without the current key", args: "workload-b/node.tar", exitCode: 4, message: "--migrate-from",
-		inject: initStaticPod + "workload-b",
+		inject: nodetest.AdminEnv + initStaticPod + "workload-b",
 	},
 	{
 		name: "Kubespray", args: nodeBundle, exitCode: 4, message: "docs/install/ansible.md",

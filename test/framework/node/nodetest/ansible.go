@@ -65,7 +65,7 @@ func newAnsibleCluster(t *testing.T, hosts int) (c *cluster, playbook string) {
 	c = newCluster(t, hosts)
 	c.createControlPlane("")
 	c.hosts[0].createSecret(t, "before")
-	c.run(c.readGuide(quickStart, "extract", "init", "configure-openbao"))
+	c.run(c.readGuide(quickStart, "extract", "init"))
 	c.installAnsible()
 	return c, strings.TrimSpace(c.readGuide(ansibleGuide, "playbook"))
 }

@@ -22,6 +22,10 @@ var testdata embed.FS
 // AdminEnv is a script prefix that authenticates the bao CLI as an administrator.
 const AdminEnv = "export BAO_ADDR=https://" + node.Address + ":8200 BAO_CACERT=ca.pem BAO_TOKEN=$(< token)\n"
 
+// InstallPlugin is a script prefix that provides `kubectl baokms` on a node with the files of
+// CopyInstallFiles.
+const InstallPlugin = "ln -sf " + node.InstallDir + "/bao-kms-manager /usr/local/bin/kubectl-baokms\n"
+
 // CopyInstallFiles copies dir to installDir on the node, adding OpenBao and its certificates, the
 // project's binaries and a release.
 func CopyInstallFiles(t *testing.T, n *node.Node, dir string) {

@@ -39,7 +39,7 @@ func RunForeignBundle(t *testing.T) {
 func RunFirstBoot(t *testing.T, hosts int) {
 	RequireRoot(t)
 	c := newCluster(t, hosts)
-	c.run(c.readGuide(quickStart, "extract", "init", "configure-openbao", "copy-binaries"))
+	c.run(c.readGuide(quickStart, "extract", "init", "copy-binaries"))
 	for i, h := range c.hosts {
 		c.run("scp workload-a/" + h.name + ".tar " + h.name + ":")
 		prepare := strings.ReplaceAll(c.readGuide(kubeadmGuide, "prepare-node"), "cp-1", h.name)
