@@ -39,6 +39,9 @@ const (
 	FinalFile = "encryption-config-final.yaml"
 )
 
+// SavedPath is where a node keeps the bundle that was installed last.
+const SavedPath = "/var/lib/baokms-install/bundle.tar"
+
 // TPMKeyPath is where `bao-kms-provider tpm-request` saves a node's TPM key. No provider reads this
 // file, so replacing it does not affect the credential in use.
 const TPMKeyPath = "/var/lib/openbao-kms/tpm-key.pem"
@@ -58,6 +61,8 @@ const (
 	RoleEncryption Role = "encryption"
 	// RolePlatform files configure the Kubernetes distribution, and may have no target.
 	RolePlatform Role = "platform"
+	// RoleRecovery files are not installed. init rebuilds a lost output directory from them.
+	RoleRecovery Role = "recovery"
 )
 
 // Bundle holds the installation files of one node.

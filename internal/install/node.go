@@ -21,7 +21,7 @@ import (
 // The installer's files on the node.
 const (
 	stateDir        = "/var/lib/baokms-install"
-	savedBundlePath = stateDir + "/bundle.tar"
+	savedBundlePath = bundle.SavedPath
 	// cleanupMarkerPath exists while etcd awaits defragmentation. A scan cannot replace it, because
 	// partly overwritten plaintext is indistinguishable from other fragments.
 	cleanupMarkerPath = stateDir + "/cleanup-pending"

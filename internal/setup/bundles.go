@@ -32,6 +32,9 @@ func (c *cluster) buildBundle(node string, files map[string][]byte) (*bundle.Bun
 		}
 	}
 	b.addEncryptionConfigs()
+	if err := c.addRecoveryFiles(b.Bundle); err != nil {
+		return nil, err
+	}
 	switch c.For {
 	case Talos:
 		b.addTalosPatches()

@@ -121,7 +121,7 @@ func ensureClientCA(dir *directory, now time.Time) (*keyPair, error) {
 	ca, err := parseKeyPair(dir.keepExisting(clientCAFile, keyPEM), keyPEM)
 	if err != nil {
 		return nil, newFlagError("dir", "has no valid "+clientCAKeyFile+" for its client CA",
-			"restore private/ from your backup, or replace the CA as described in "+docsURL+"install/credentials.md")
+			"restore private/ from your backup, or add a new CA with --recover-from as described in "+recoveryGuide)
 	}
 	return ca, nil
 }
@@ -160,9 +160,9 @@ func (o *Options) newNodeTemplate(commonName string, now time.Time) *x509.Certif
 }
 
 // readServerCA returns the certificates in the --ca file, without any surrounding text.
-func (p flagProblems) readServerCA(path string) (certificates []byte) {
+func (p flagProblems) readServerCA(o *Options) (certificates []byte) {
 	const fix = "use a PEM file with only the CA certificates that verify OpenBao's server certificate"
-	content, text := readInput(path)
+	content, text := o.readInput(o.CA)
 	if text != "" {
 		p.add("ca", "refers to a file that "+text, fix)
 	}

@@ -37,8 +37,8 @@ type directory struct {
 
 // reusedFiles are the patterns of the files that a later run reads.
 var reusedFiles = []string{
-	settingsFile, configFile, planFile, gitignoreFile, clientCAFile, clientCAKeyFile, migrateFromFile, talosConfigFile,
-	issuerFile, intentFile, credentialDir + "/*/*",
+	settingsFile, configFile, planFile, gitignoreFile, caFile, clientCAFile, clientCAKeyFile, migrateFromFile, talosConfigFile,
+	issuerFile, intentFile, newClientCAFile, credentialDir + "/*/*",
 }
 
 // readDirectory returns a *FlagError unless path is absent, empty or the output of an earlier run.

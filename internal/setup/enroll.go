@@ -32,7 +32,7 @@ func (p flagProblems) readEnrollment(o *Options) enrollment {
 		return enrollment{}
 	}
 	const fix = "use the output of 'bao-kms-provider tpm-request NODE' on the node"
-	content, text := readInput(o.Enroll)
+	content, text := o.readInput(o.Enroll)
 	request := parseRequest(content)
 	switch {
 	case o.isStaticPod():

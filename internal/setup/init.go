@@ -3,6 +3,7 @@ package setup
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"os"
@@ -26,7 +27,7 @@ import (
 // the directory, and a *config.Error if the directory's config.yaml is invalid. With any other error,
 // the report is nil unless it has changes or warnings to show.
 func Init(ctx context.Context, o Options) (*output.Report, error) {
-	r, err := newRun(o)
+	r, err := newRun(ctx, o)
 	if err != nil {
 		return nil, err
 	}
@@ -62,21 +63,19 @@ type run struct {
 }
 
 // newRun validates the options and the directory, and generates the files in memory.
-func newRun(o Options) (*run, error) {
+func newRun(ctx context.Context, o Options) (*run, error) {
 	if err := cmp.Or(o.validateName(), o.validateEncoding()); err != nil {
 		return nil, err
 	}
-	if o.Dir == "" {
-		migration := o.withMigrationSource()
-		o.Dir, o.source = migration.instanceName(), migration.source
-	}
-	dir, err := readDirectory(o.Dir)
+	given := o
+	o, dir, err := o.openDirectory()
 	if err != nil {
 		return nil, err
 	}
-	given := o
-	if o, err = o.withSavedOptions(dir); err != nil {
-		return nil, err
+	if o.recovery != nil {
+		if o, err = o.withLiveRole(ctx, dir, given); err != nil {
+			return nil, err
+		}
 	}
 	if o, err = o.withEnvironment(dir).withRemovals(given); err != nil {
 		return nil, err
@@ -87,6 +86,9 @@ func newRun(o Options) (*run, error) {
 	}
 	if r.files, err = r.generateFiles(dir, time.Now()); err != nil {
 		return nil, err
+	}
+	if o.recovery != nil {
+		r.files = o.recovery.insertFiles(r.files)
 	}
 	// A bundle that cannot be written must stop the run before OpenBao changes.
 	archives, _, err := r.generateBundles(r.contents())
@@ -101,6 +103,9 @@ func newRun(o Options) (*run, error) {
 		Provider: &report.Provider{Name: r.ProviderName, Version: r.Build.Version, Fingerprint: r.config.Fingerprint()},
 		OpenBao:  &output.OpenBao{Namespace: r.Namespace, Changes: []output.OpenBaoChange{}},
 		Warnings: r.describeIgnoredEnvironment(),
+	}
+	if o.recovery != nil {
+		r.warn(o.recovery.warnings...)
 	}
 	r.report.Finalize(output.KindInit)
 	return r, nil
@@ -155,7 +160,7 @@ func (r *run) finish(ctx context.Context, pin identity.Pin) (err error) {
 	if err := r.dir.removeNodes(r.Remove); err != nil {
 		return err
 	}
-	return os.RemoveAll(r.dir.join(intentFile))
+	return errors.Join(os.RemoveAll(r.dir.join(intentFile)), os.RemoveAll(r.dir.join(newClientCAFile)))
 }
 
 // cluster holds the validated, defaulted options and the content of the files that they refer to.
@@ -179,6 +184,11 @@ func newCluster(o Options) (*cluster, error) {
 	}
 	if err := c.checkSavedIdentity(c.config); err != nil {
 		return nil, err
+	}
+	if c.recovery != nil {
+		if err := c.checkRecovered(); err != nil {
+			return nil, err
+		}
 	}
 	// The fingerprint is known only after the configuration has been parsed.
 	return c, c.renderConfig(c.config.Fingerprint())

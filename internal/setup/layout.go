@@ -50,6 +50,8 @@ const (
 	clientCAKeyFile = "private/client-ca-key.pem"
 	migrateFromFile = "private/migrate-from.yaml"
 	talosConfigFile = "private/talos-config.yaml"
+	// newClientCAFile exists while a recovery has yet to add its client CA to the role.
+	newClientCAFile = "private/new-client-ca"
 	credentialDir   = "private/nodes"
 	// intentFile exists from the first write to a new directory until its bundles are written. It holds
 	// the creator mark, if any. Git ignores it, so that a clone never creates a key.

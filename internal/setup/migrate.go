@@ -58,7 +58,10 @@ func expandAliases(n *yaml.Node) *yaml.Node {
 const encryptionPathFix = "use a copy of the file in kube-apiserver's --encryption-provider-config flag"
 
 // readInput reads a file that a flag refers to. A problem omits the path, which is a flag value.
-func readInput(path string) (content []byte, problem string) {
+func (o *Options) readInput(path string) (content []byte, problem string) {
+	if content, ok := o.saved.inputs[path]; ok {
+		return content, ""
+	}
 	content, err := os.ReadFile(path)
 	if pathError, ok := errors.AsType[*fs.PathError](err); ok {
 		err = pathError.Err
@@ -69,8 +72,8 @@ func readInput(path string) (content []byte, problem string) {
 	return content, ""
 }
 
-func readMigrationSource(path string) (s migrationSource) {
-	if s.content, s.problem = readInput(path); s.problem != "" {
+func (o *Options) readMigrationSource() (s migrationSource) {
+	if s.content, s.problem = o.readInput(o.MigrateFrom); s.problem != "" {
 		s.fix = encryptionPathFix
 		return s
 	}
@@ -141,7 +144,7 @@ func (o Options) withMigrationSource() Options {
 		return o
 	}
 	if o.source.content == nil { // a pipe can be read only once
-		o.source = readMigrationSource(o.MigrateFrom)
+		o.source = o.readMigrationSource()
 	}
 	o.instance = max(o.instance, newestInstance(o.source.config.Providers())+1)
 	for field, defaultPath := range map[*string]string{

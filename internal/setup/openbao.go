@@ -67,7 +67,7 @@ func (c *cluster) newSpec(dir *directory, contents map[string][]byte) *provision
 		Intent: dir.readIntent(), UseExistingKey: c.UseExistingKey, Repin: c.Repin,
 		Nodes: describeNodes(c.Nodes), RemovedNodes: describeNodes(c.Remove),
 		Names: c.commonNames(), CIDRs: c.BoundCIDRs, Remove: c.Remove,
-		ClientCA: contents[clientCAFile], AddClientCA: c.addClientCA, IssuerKeys: contents[issuerFile],
+		ClientCA: contents[clientCAFile], AddClientCA: contents[newClientCAFile] != nil, IssuerKeys: contents[issuerFile],
 	}
 	c.addTPMKeys(spec, dir)
 	return spec
@@ -99,7 +99,8 @@ func (r *run) configureOpenBao(ctx context.Context) (identity.Pin, error) {
 	}
 	// OpenBao must not depend on anything that is not saved. The settings of an established directory
 	// wait, so that they never omit a node that the role still admits.
-	err = r.saveFiles(ctx, func(f file) bool { return f.name != settingsFile || plan.Key != provision.VerifyKey })
+	isEstablished := plan.Key == provision.VerifyKey && r.recovery == nil
+	err = r.saveFiles(ctx, func(f file) bool { return f.name != settingsFile || !isEstablished })
 	if err != nil {
 		return identity.Pin{}, err
 	}

@@ -64,6 +64,7 @@ type Options struct {
 
 	DryRun, UseExistingKey, Repin bool
 	Remove                        []string
+	RecoverFrom                   string
 
 	// Environment supplies the administrator's token and, in the first run, the default server.
 	Environment provision.Environment
@@ -79,8 +80,8 @@ type Options struct {
 	instance config.Instance
 	// saved holds the files that the output directory contributed. withSavedOptions sets it.
 	saved savedFiles
-	// addClientCA adds the client CA to a role that trusts only other CAs, instead of refusing it.
-	addClientCA bool
+	// recovery is the content of the RecoverFrom file, or nil. openDirectory sets it.
+	recovery *recoverySource
 }
 
 // Defaults returns the options of a command line without flags.
@@ -262,6 +263,8 @@ func (o *Options) Flags() []Option {
 			Help: "Pin a key that init did not create, such as one that Terraform manages"},
 		{Name: "repin", Value: &o.Repin, perRun: true,
 			Help: "Replace the pin with the key that OpenBao has now, for example after a restore into a new mount"},
+		{Name: "recover-from", Value: &o.RecoverFrom, perRun: true,
+			Help: "Rebuild a lost directory from this bundle of a node and from the role in OpenBao"},
 	}
 	for i := range flags {
 		flags[i].label = "--" + flags[i].Name

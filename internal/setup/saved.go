@@ -13,8 +13,37 @@ type savedFiles struct {
 	settings settingsDocument
 	// config is the content of configFile, or nil before the first run.
 	config []byte
+	// inputs holds the content of the directory's copies of input files, by path. During a recovery,
+	// they may not be on disk yet.
+	inputs map[string][]byte
 	// labels holds the Option.label of each option whose value came from one of the files.
 	labels map[string]string
+}
+
+// openDirectory reads the output directory, and adds its content to the options.
+func (o Options) openDirectory() (_ Options, dir *directory, err error) {
+	if o.RecoverFrom != "" {
+		if o.recovery, err = o.readRecoverySource(); err != nil {
+			return o, nil, err
+		}
+	}
+	if o.Dir == "" {
+		migration := o.withMigrationSource()
+		if o.recovery != nil {
+			migration.instance = o.recovery.config.Instance()
+		}
+		o.Dir, o.source = migration.instanceName(), migration.source
+	}
+	if dir, err = readDirectory(o.Dir); err != nil {
+		return o, nil, err
+	}
+	if o.recovery != nil {
+		if err := o.recovery.restoreFiles(dir); err != nil {
+			return o, nil, err
+		}
+	}
+	o, err = o.withSavedOptions(dir)
+	return o, dir, err
 }
 
 // withSavedOptions returns the options in the output directory, if any, updated with those of o.
@@ -35,12 +64,15 @@ func (o Options) withSavedOptions(dir *directory) (Options, error) {
 		}
 		saved.loadConfig(c)
 	}
-	o.saved = savedFiles{settings: document, config: dir.files[configFile], labels: map[string]string{}}
+	o.saved = savedFiles{settings: document, config: dir.files[configFile], labels: map[string]string{}, inputs: map[string][]byte{}}
 
 	p := flagProblems{}
 	defaults := Defaults()
 	savedOptions, writtenOptions, defaultOptions := saved.options(), written.options(), defaults.options()
 	for i, f := range o.options() {
+		if dir.has(f.savedAs) {
+			o.saved.inputs[dir.join(f.savedAs)] = dir.files[f.savedAs]
+		}
 		previous := savedOptions[i]
 		isInConfig := hasConfig && f.field != "" && f.appliesTo(&saved)
 		isGiven := slices.Contains(o.ExplicitFlags, f.Name) || !reflect.DeepEqual(f.Value, defaultOptions[i].Value)

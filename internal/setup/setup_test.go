@@ -101,7 +101,7 @@ var examplePin = identity.Pin{MountAccessor: "transit_0a1b2c3d", Version: 1, Cre
 // initWithoutOpenBao is Init with examplePin in place of the step that talks to OpenBao, which
 // test/integration/setup covers.
 func initWithoutOpenBao(o Options) (*output.Report, error) {
-	r, err := newRun(o)
+	r, err := newRun(context.Background(), o)
 	if err != nil {
 		return nil, err
 	}
@@ -157,7 +157,7 @@ func TestGolden(t *testing.T) {
 				t.Fatal(err)
 			}
 			for _, e := range entries {
-				if e.IsDir() || slices.Contains([]string{anyNode + ".tar", caFile, gitignoreFile}, e.Name()) {
+				if e.IsDir() || strings.HasPrefix(e.Name(), "recovery-") || slices.Contains([]string{anyNode + ".tar", caFile, gitignoreFile}, e.Name()) {
 					continue
 				}
 				goldentest.Check(t, filepath.Join("testdata", name, e.Name()), readFile(t, filepath.Join(dir, e.Name())))
@@ -182,7 +182,7 @@ func TestDistributions(t *testing.T) {
 		for _, f := range readBundle(t, dir, anyNode).Files {
 			got := readFile(t, filepath.Join(dir, f.Name))
 			if f.Name != rancherFile {
-				if f.Name != rancherScriptFile && got != readFile(t, filepath.Join(systemdDir, f.Name)) {
+				if f.Name != rancherScriptFile && f.Role != bundle.RoleRecovery && got != readFile(t, filepath.Join(systemdDir, f.Name)) {
 					t.Errorf("%s: %s differs from the systemd variant", name, f.Name)
 				}
 				continue

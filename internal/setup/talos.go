@@ -46,7 +46,7 @@ func (p flagProblems) checkTalos(o *Options) talosAPIServer {
 		}
 	}
 	const fix = "use the machine configuration of a control-plane node, such as controlplane.yaml"
-	content, text := readInput(o.TalosConfig)
+	content, text := o.readInput(o.TalosConfig)
 	if text != "" {
 		p.add("talos-config", "refers to a file that "+text, fix)
 	}

@@ -33,7 +33,7 @@ func (c *cluster) validate(original *Options) (err error) {
 	}
 	p.checkNodes(o)
 	p.checkNodeSettings(o)
-	c.serverCA = p.readServerCA(o.CA)
+	c.serverCA = p.readServerCA(o)
 	c.enrollment = p.readEnrollment(o)
 	c.groups = p.buildResourceGroups(o)
 	if o.For == Talos {

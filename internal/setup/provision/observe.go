@@ -78,6 +78,11 @@ type Role struct {
 	SecretIDCIDRs []string `json:"secret_id_bound_cidrs"`
 }
 
+// AdmitsName reports whether a cert role accepts the common name.
+func (r *Role) AdmitsName(name string) bool {
+	return len(r.Names) == 0 || listEdit{kind: nameList}.findCovering(r.Names, name) != ""
+}
+
 // ReadRole returns the cluster's role, or nil if it does not exist.
 func (s *Server) ReadRole(ctx context.Context) (*Role, error) {
 	return read[Role](ctx, s, s.spec.rolePath())
@@ -207,26 +212,36 @@ func (s *Server) findRemovedSecretIDs(ctx context.Context, state *State) error {
 	if len(names) == 0 {
 		return nil
 	}
+	accessors, err := s.ListSecretIDs(ctx)
+	for _, node := range names {
+		state.secretIDs[node] = append(state.secretIDs[node], without(accessors[node], state.secretIDs[node])...)
+	}
+	return err
+}
+
+// ListSecretIDs returns the accessors of the AppRole's SecretIDs by node. Those that init did not
+// create have the empty name.
+func (s *Server) ListSecretIDs(ctx context.Context) (map[string][]string, error) {
 	path := s.spec.rolePath() + "/secret-id"
 	body, err := s.get(ctx, path, url.Values{"list": {"true"}}, http.StatusNotFound)
 	if body == nil || err != nil {
-		return err
+		return nil, err
 	}
 	list, err := decodeData[struct{ Keys []string }](s, path, body)
 	if err != nil {
-		return err
+		return nil, err
 	}
+	accessors := map[string][]string{}
 	for _, accessor := range list.Keys {
 		found, err := s.write(ctx, path+"-accessor/lookup", fields{"secret_id_accessor": accessor})
 		if err != nil {
-			return err
+			return nil, err
 		}
 		metadata, _ := found.Data["metadata"].(map[string]any)
-		if node, _ := metadata[nodeMetadata].(string); slices.Contains(names, node) && !slices.Contains(state.secretIDs[node], accessor) {
-			state.secretIDs[node] = append(state.secretIDs[node], accessor)
-		}
+		node, _ := metadata[nodeMetadata].(string)
+		accessors[node] = append(accessors[node], accessor)
 	}
-	return nil
+	return accessors, nil
 }
 
 // HasCode reports whether err is a *problem.Error with the given code.

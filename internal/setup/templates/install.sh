@@ -74,6 +74,12 @@ systemctl enable --now {{.Instance.Name}}
 timeout 90 sh -c 'until "$0" probe --socket {{.Instance.SocketPath}} >/dev/null 2>&1; do sleep 1; done' "$provider" ||
   fail "the provider is not ready; see journalctl -u {{.Instance.Name}}"
 
+# init can rebuild the cluster's directory from this copy of the bundle.
+saved=/var/lib/baokms-install/bundle.tar
+install -d -m 700 ${saved%/*}
+(umask 077 && tar -cf $saved.tmp bundle.json install.sh{{range .Bundle.Files}} {{.Name}}{{end}})
+mv $saved.tmp $saved
+
 install_file 640 {{shell .SocketDirGroup}} $file $active
 changed=false
 {{- template "install-file" .Bundle.File "rancher-apiserver.yaml"}}

@@ -31,6 +31,7 @@ assert_installs() {
 	sh install.sh "$1"
 	cmp "$2" $active
 	cmp rancher-apiserver.yaml "$drop_in"
+	diff <(tar -tf control-plane.tar | sort) <(tar -tf /var/lib/baokms-install/bundle.tar | sort)
 	bao-kms-provider probe --socket /run/openbao-kms/kms.sock
 }
 
