@@ -40,10 +40,12 @@ func testHostedControlPlane(t *testing.T, n *node.Node) {
 	if err := os.WriteFile(n.Path(node.InstallDir+"/hosted.yaml"), manifest, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	nodetest.RunScript(t, n, "hosted control plane", nodetest.AdminEnv+doctest.Code(t, guide, "init")+`
-		cp /etc/kubernetes/pki/sa.pub hosted-a/issuer.pem; cd hosted-a
+	nodetest.RunScript(t, n, "hosted control plane", nodetest.AdminEnv+nodetest.InstallPlugin+`
+		cp /etc/kubernetes/pki/sa.pub .
+		`+doctest.Code(t, guide, "init")+`
+		cd hosted-a
 		kubectl create namespace hosted-a
-		`+doctest.Code(t, guide, "configure-openbao")+`
+		`+doctest.Code(t, guide, "create-objects")+`
 		until kubectl --namespace hosted-a get serviceaccount default; do sleep 0.2; done
 		kubectl --namespace hosted-a create -f ../hosted.yaml
 		until kubectl --namespace hosted-a exec hosted -c kube-apiserver -- bao-kms-provider probe; do sleep 0.5; done

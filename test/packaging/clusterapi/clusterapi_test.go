@@ -7,7 +7,6 @@ import (
 	"encoding/base64"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"reflect"
 	"slices"
 	"strings"
@@ -19,21 +18,22 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/baokms/baokms/internal/bundle"
-	"github.com/baokms/baokms/internal/testutil/certtest"
 	"github.com/baokms/baokms/internal/testutil/doctest"
 	"github.com/baokms/baokms/internal/testutil/must"
+	"github.com/baokms/baokms/test/framework"
 	"github.com/baokms/baokms/test/framework/testenv"
 )
 
 // createSecret runs the guide's commands and returns the Secret that they would create.
 func createSecret(t *testing.T, guide string) (secret corev1.Secret) {
 	t.Helper()
-	script := `"$0" init workload-a --address https://openbao.example.net:8200 --ca ca.pem >/dev/null` + "\n" +
+	script := `"$0" init workload-a >/dev/null` + "\n" +
 		strings.Replace(doctest.Code(t, guide, "create-secret"), "kubectl create", `"$1" create --dry-run=client --output=yaml`, 1)
 	binaries := testenv.Binaries(t)
-	cmd := exec.CommandContext(t.Context(), "sh", "-ec", script, binaries.Provider, binaries.Kubectl)
+	cmd := exec.CommandContext(t.Context(), "sh", "-ec", script, binaries.Manager, binaries.Kubectl)
 	cmd.Dir, cmd.Stderr = t.TempDir(), t.Output()
-	must.Succeed(t, os.WriteFile(filepath.Join(cmd.Dir, "ca.pem"), certtest.NewCA().CertPEM(), 0o600))
+	bao := testenv.OpenBao(t, framework.OpenBaoOptions{NoSetup: true})
+	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "BAO_ADDR=" + bao.Address(), "BAO_CACERT=" + bao.CAFile(), "BAO_TOKEN=" + bao.Root().Token()}
 	out, err := cmd.Output()
 	must.Succeed(t, err)
 	must.Succeed(t, yaml.UnmarshalStrict(out, &secret))
