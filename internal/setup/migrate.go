@@ -179,7 +179,7 @@ func (p flagProblems) migrateResourceGroups(o *Options) (groups []resourceGroup)
 		p.add("migrate-from", "refers to a file that "+o.source.problem, o.source.fix)
 		return nil
 	}
-	// The setup script replaces the policy of an existing role, and the old role's name is unknown.
+	// init would change an existing role, and the old role's name is unknown.
 	if suffix := o.instance.Suffix(); o.AuthRole != o.ProviderName && !strings.HasSuffix(o.AuthRole, suffix) {
 		p.add("auth-role", "may be the role of the running provider, which would lose access to its key",
 			"omit it, or use a new name that ends in "+suffix)

@@ -42,7 +42,7 @@ func (r *jwtRole) mergeFields(fields map[string]any) map[string]any {
 	return maps.Clone(r.fields)
 }
 
-// defaultRole returns the JWT role that the setup script of init creates.
+// defaultRole returns the JWT role that init creates.
 func defaultRole() map[string]any {
 	return map[string]any{
 		"role_type":               "jwt",
@@ -168,7 +168,7 @@ func (b *OpenBao) EnableAppRole(ctx context.Context, fields map[string]any) erro
 	if err := b.Root().Do(ctx, http.MethodPost, "sys/"+AppRoleMount, map[string]any{"type": "approle"}, nil); err != nil {
 		return fmt.Errorf("enabling the AppRole auth method: %w", err)
 	}
-	// Disable the lockout, as the generated setup script does.
+	// Disable the lockout, as init does.
 	tuning := map[string]any{"user_lockout_config": map[string]any{"lockout_disable": true}}
 	if err := b.Root().Do(ctx, http.MethodPost, "sys/"+AppRoleMount+"/tune", tuning, nil); err != nil {
 		return fmt.Errorf("disabling the AppRole lockout: %w", err)

@@ -15,7 +15,6 @@ var sharedFlags = map[string]string{
 	"address":                "the URL of OpenBao",
 	"auth-mount":             "the mount path of the OpenBao auth method, including auth/",
 	"auth-role":              "the OpenBao role to log in with",
-	"backend":                "the server that the setup script configures",
 	"before-version":         "the lowest Transit key version to keep",
 	"bound-cidrs":            "the source addresses that may use the OpenBao role",
 	"ca":                     "the file with the CA certificate of OpenBao",
