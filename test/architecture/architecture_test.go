@@ -223,11 +223,11 @@ func TestProviderDecisionLogicIsPure(t *testing.T) {
 func TestProviderLayers(t *testing.T) {
 	layers := [][]string{
 		{"backoff", "cli/output", "fault", "problem"},
-		{"files", "registry"},
+		{"expiry", "files", "registry", "tpm"},
 		{"config", "openbao", "status", "store"},
 		{"auth", "transit"},
 		{"backend", "kms", "observe", "watch"},
-		{"cli/benchmark", "cli/doctor", "serve"},
+		{"cli/benchmark", "cli/doctor", "cli/tpmrequest", "serve"},
 		{"cli/retire"},
 	}
 	layerOf := map[string]int{}
