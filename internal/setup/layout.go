@@ -78,6 +78,8 @@ const (
 	tpmRulesFile       = "tpm.rules"
 	jwtFile            = "jwt"
 	secretIDFile       = "secret-id"
+	listenerCertFile   = "listener.pem"
+	listenerKeyFile    = "listener-key.pem"
 	unitFile           = "bao-kms-provider.service"
 	manifestFile       = "bao-kms-provider.yaml"
 	markerFile         = "cluster" // followed by a hyphen and the cluster's name

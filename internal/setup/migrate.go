@@ -149,6 +149,7 @@ func (o Options) withMigrationSource() Options {
 	o.instance = max(o.instance, newestInstance(o.source.config.Providers())+1)
 	for field, defaultPath := range map[*string]string{
 		&o.CACertFile: caPath, &o.JWTFile: jwtPath, &o.CertFile: certPath, &o.CertKeyFile: keyPath, &o.SecretIDFile: secretPath,
+		&o.ClientCertFile: certPath, &o.ClientKeyFile: keyPath,
 	} {
 		if *field == defaultPath {
 			*field = filepath.Join(o.instance.ConfigDir(), filepath.Base(defaultPath))

@@ -35,6 +35,7 @@ type Options struct {
 	Nodes        []string
 
 	Address, TLSServerName, CACertFile string
+	ClientCertFile, ClientKeyFile      string
 	InstanceID, Namespace              string
 
 	AuthMethod, AuthMount, AuthRole             string
@@ -278,6 +279,8 @@ func (o *Options) settings() []Option {
 	return []Option{
 		{Name: "tls-server-name", Value: &o.TLSServerName, field: "openbao.tlsServerName"},
 		{Name: "ca-cert-file", Value: &o.CACertFile, field: "openbao.caCertFile"},
+		{Name: "client-cert-file", Value: &o.ClientCertFile, field: "openbao.clientCertFile"},
+		{Name: "client-key-file", Value: &o.ClientKeyFile, field: "openbao.clientKeyFile"},
 
 		{Name: "namespace", Value: &o.Namespace, immutable: true, field: "openbao.namespace"},
 		{Name: "provider-name", Value: &o.ProviderName, immutable: true, field: "transit.keyIdScope.providerName"},

@@ -28,7 +28,7 @@ func hasExpectedContent(name string, content []byte) bool {
 	case path.Ext(name) == ".tar":
 		_, err := bundle.Read(bytes.NewReader(content))
 		return err == nil
-	case name == clientCAFile, name == clientCAKeyFile, base == certFile, base == keyFile:
+	case name == clientCAFile, name == clientCAKeyFile, base == certFile, base == keyFile, base == listenerCertFile, base == listenerKeyFile:
 		block, _ := pem.Decode(content)
 		return block != nil && (block.Type == "CERTIFICATE" || block.Type == "EC PARAMETERS" || strings.HasSuffix(block.Type, " KEY"))
 	case base == jwtFile, base == secretIDFile:

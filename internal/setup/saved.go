@@ -121,6 +121,7 @@ func union(lists ...[]string) []string {
 // loadConfig sets the options that correspond to configuration fields.
 func (o *Options) loadConfig(c *config.Config) {
 	o.Address, o.TLSServerName, o.CACertFile = c.OpenBao.Address.String(), c.OpenBao.TLSServerName, c.OpenBao.CACertFile
+	o.ClientCertFile, o.ClientKeyFile = c.OpenBao.ClientCertFile, c.OpenBao.ClientKeyFile
 	o.InstanceID, o.Namespace = c.OpenBao.InstanceID, c.OpenBao.Namespace
 	o.TransitMount, o.TransitKey = c.Transit.MountPath, c.Transit.KeyName
 	scope := c.Transit.KeyIDScope

@@ -224,7 +224,7 @@ func (p flagProblems) checkSocketGroup(o *Options) {
 	}
 }
 
-// credential is a file that the provider logs in with.
+// credential is a file that the provider logs in with, or presents to OpenBao's listener.
 type credential struct {
 	flag string
 	name string // in the bundle
@@ -237,7 +237,15 @@ func (o *Options) credentials() []credential {
 		config.MethodCert:    {{"cert-file", certFile, o.CertFile}, {"cert-key-file", keyFile, o.CertKeyFile}},
 		config.MethodAppRole: {{"secret-id-file", secretIDFile, o.SecretIDFile}},
 	}
-	return slices.DeleteFunc(byMethod[o.AuthMethod], func(c credential) bool { return c.path == "" })
+	all := byMethod[o.AuthMethod]
+	// The listener's certificate has its own files, unless it is the login certificate.
+	if o.AuthMethod != config.MethodCert || o.ClientCertFile != o.CertFile {
+		all = append(all, credential{"client-cert-file", listenerCertFile, o.ClientCertFile})
+	}
+	if (o.AuthMethod != config.MethodCert || o.ClientKeyFile != o.CertKeyFile) && o.ClientKeyFile != o.ClientCertFile {
+		all = append(all, credential{"client-key-file", listenerKeyFile, o.ClientKeyFile})
+	}
+	return slices.DeleteFunc(all, func(c credential) bool { return c.path == "" })
 }
 
 // credentialPaths returns the paths of the CA and credential files on the node, by flag name.

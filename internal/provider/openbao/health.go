@@ -35,7 +35,7 @@ type Health struct {
 	// CertificateExpiry is the earliest expiry among the leaf and intermediate certificates of the
 	// verified chain. CAExpiry is the expiry of its root in openbao.caCertFile. New connections
 	// fail after either. If there are several verified chains, the one that stays valid longest is
-	// used. Both are zero over plain HTTP.
+	// used. Each is the earliest among the servers that responded, and zero over plain HTTP.
 	CertificateExpiry, CAExpiry time.Time
 	// CertificateLifetime and CALifetime are the total validity periods of those certificates.
 	CertificateLifetime, CALifetime time.Duration
@@ -90,10 +90,24 @@ func (c *Conn) Health(ctx context.Context) (Health, error) {
 	for _, host := range c.addresses.unresolvedHosts() {
 		unavailable = append(unavailable, host+" ("+fault.DNSFailed.Text()+")")
 	}
+	for _, other := range results {
+		results[preferred].adoptEarlierExpiry(other)
+	}
 	if isAvailable(preferred) {
 		results[preferred].UnavailableAddresses = strings.Join(unavailable, ", ")
 	}
 	return results[preferred], errs[preferred]
+}
+
+// adoptEarlierExpiry takes the certificate times of another server if they end earlier. Each server
+// may have its own certificate.
+func (h *Health) adoptEarlierExpiry(other Health) {
+	if !other.CertificateExpiry.IsZero() && other.CertificateExpiry.Before(h.CertificateExpiry) {
+		h.CertificateExpiry, h.CertificateLifetime = other.CertificateExpiry, other.CertificateLifetime
+	}
+	if !other.CAExpiry.IsZero() && other.CAExpiry.Before(h.CAExpiry) {
+		h.CAExpiry, h.CALifetime = other.CAExpiry, other.CALifetime
+	}
 }
 
 // ClusterIDs returns the cluster ID that each address reports, or "" if it reports none. Once a

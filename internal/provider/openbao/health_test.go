@@ -328,3 +328,16 @@ func TestHealthListsUnavailableAddresses(t *testing.T) {
 		t.Errorf("Health() = %+v, %v; want sealed, with no addresses listed", h, err)
 	}
 }
+
+func TestHealthReportsFirstExpiryOfAllServers(t *testing.T) {
+	ca := certtest.NewCA()
+	first := time.Now().Add(time.Hour).Truncate(time.Second)
+	o := startServerWithTLS(t, ca, serverTLSConfig(ca), echoHandler)
+	other := startServerWithTLS(t, ca, serverTLSConfig(ca, certtest.WithValidity(first.Add(-9*time.Hour), first)), echoHandler)
+	o.Addresses = append(o.Addresses, other.Addresses...)
+	c := newConn(t, o)
+	c.hedgeDelay = poll.Timeout // wait for both servers
+	if got, err := c.Health(t.Context()); err != nil || !got.CertificateExpiry.Equal(first) || got.CertificateLifetime != 9*time.Hour {
+		t.Errorf("Health() = %+v, %v; want the expiry %v and a lifetime of 9h", got, err, first)
+	}
+}

@@ -91,8 +91,10 @@ func Connect(ctx context.Context, spec *Spec, env Environment, token string) (*S
 		}
 	}
 	if len(usable) == 0 {
+		// A listener that refuses a client can look like any lost connection, so the advice covers both.
 		return nil, problem.New(CodeUnreachable, strings.Join(failures, ", and "),
-			"check the address, the CA and that OpenBao is unsealed, and run init again")
+			"check the address, the CA and that OpenBao is unsealed, set BAO_CLIENT_CERT and BAO_CLIENT_KEY "+
+				"if its listener requires a client certificate, and run init again")
 	}
 	server := usable[max(0, slices.IndexFunc(usable, func(s *Server) bool { return !s.health.isStandby() }))]
 	server.Warnings = failures

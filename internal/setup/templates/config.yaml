@@ -34,6 +34,13 @@ openbao:
   # The name in every server's certificate, in place of the host in its address.
   tlsServerName: {{quote .}}
 {{- end}}
+{{- with .ClientCertFile}}
+  # Presented on every connection, for a listener that requires a client certificate.
+  clientCertFile: {{quote .}}
+{{- end}}
+{{- with .ClientKeyFile}}
+  clientKeyFile: {{quote .}}
+{{- end}}
   # IDENTITY: never change this value while encrypted data exists, even if OpenBao's address
   # changes.
   instanceId: {{quote .InstanceID}}

@@ -99,7 +99,7 @@ func checkCertificateExpiry(h *openbao.Health, now time.Time) report.Check {
 	if remaining >= min(expiryWarningPeriod, lifetime/3) {
 		return newPass("OpenBao's certificate is valid until " + formatTime(expiry))
 	}
-	message := fmt.Sprintf("%s expires in %s, at %s; after that, no provider can connect to OpenBao",
+	message := fmt.Sprintf("%s expires in %s, at %s; after that, no provider can connect to a server that depends on it",
 		subject, formatDuration(remaining), formatTime(expiry))
 	return newWarning(reason, message, next)
 }
