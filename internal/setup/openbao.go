@@ -14,13 +14,14 @@ import (
 )
 
 // withEnvironment returns o with the server that the bao CLI would use, for the values that are unset.
-// It applies only to the first run. Afterward, the configuration alone names the server.
+// Once there is a configuration, it alone names the server.
 func (o Options) withEnvironment(dir *directory) Options {
+	o.CA = cmp.Or(o.CA, o.Environment.Variable("CACERT"))
 	if dir.has(configFile) {
 		return o
 	}
 	address := o.environmentAddress()
-	o.Address, o.CA = cmp.Or(o.Address, address), cmp.Or(o.CA, o.Environment.Variable("CACERT"))
+	o.Address = cmp.Or(o.Address, address)
 	if !o.saved.settings.has("namespace") {
 		o.Namespace = cmp.Or(o.Namespace, o.environmentNamespace())
 	}
