@@ -162,6 +162,7 @@ nav:
           - design/openbao.md
           - design/specification.md
           - design/config-and-cli.md
+          - design/init.md
           - design/install.md
           - design/observability.md
           - design/manager.md

@@ -212,10 +212,13 @@ func (r *run) SaveSecretID(node, secretID string) error {
 
 // snapshotStep returns the step that must precede the first write with a new key.
 func (r *run) snapshotStep() output.Step {
+	connection := "-address=" + shellQuote(cmp.Or(r.report.OpenBao.Address, r.addresses()[0])) + " -ca-cert=" + shellQuote(r.dir.join(caFile))
+	if r.TLSServerName != "" {
+		connection += " -tls-server-name=" + shellQuote(r.TLSServerName)
+	}
 	return output.Step{
 		Text: "Take a snapshot of OpenBao now, or have its administrators take one, and store it away from OpenBao. " +
 			"Earlier backups may not contain the key, and without the key nobody can read the cluster's data",
-		Commands: []string{fmt.Sprintf("%s operator raft snapshot save -address=%s %s",
-			r.cli, shellQuote(cmp.Or(r.report.OpenBao.Address, r.addresses()[0])), shellQuote("openbao-"+r.instanceName()+".snap"))},
+		Commands: []string{fmt.Sprintf("%s operator raft snapshot save %s %s", r.cli, connection, shellQuote("openbao-"+r.instanceName()+".snap"))},
 	}
 }

@@ -10,8 +10,8 @@ import (
 
 const (
 	transitType = "transit"
-	restoreFix  = "check that openbao.address and openbao.namespace name the right server, or restore OpenBao from a snapshot " +
-		"(docs/backup-and-recovery.md); a new key cannot decrypt the cluster's data"
+	restoreFix  = "check that openbao.address and openbao.namespace name the right server, or restore OpenBao from a snapshot; " +
+		"a new key cannot decrypt the cluster's data"
 )
 
 // KeyDecision is the outcome of comparing the directory's record with the key in OpenBao.

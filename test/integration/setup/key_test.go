@@ -156,7 +156,7 @@ func TestInitUsesKeyFromTerraform(t *testing.T) {
 	c.assertWorks("control-plane")
 }
 
-// The other run starts and finishes just before each request of the first.
+// The other run starts and finishes just before a request with which the first creates its key.
 func TestInitRaceHasOneWinner(t *testing.T) {
 	t.Parallel()
 	for _, before := range []string{"PUT policy", "GET policy", "PUT key"} {
