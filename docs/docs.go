@@ -17,3 +17,8 @@ var Migrate string
 //
 //go:embed migrate-key.md
 var MigrateKey string
+
+// LostKeyVersion is the content of lost-key-version.md.
+//
+//go:embed lost-key-version.md
+var LostKeyVersion string

@@ -68,6 +68,14 @@ if ! { is_usable promtool && is_usable prometheus; } && ! { is_usable "$dir/prom
 		mv "$work/prometheus/usr/bin/$tool" "$dir/$tool"
 	done
 fi
+if ! is_usable jq && ! is_usable "$dir/jq"; then
+	extract_packages "$dir/jq-files" jq libjq1 libonig5
+	cat >"$dir/jq" <<-'END'
+		#!/bin/sh
+		LD_LIBRARY_PATH=$(echo "$0"-files/usr/lib/*-linux-*) exec "$0-files/usr/bin/jq" "$@"
+	END
+	chmod +x "$dir/jq"
+fi
 if [ ! -d "$dir/node" ]; then
 	extract_packages "$work/node" containerd runc containernetworking-plugins nftables libnftables1 libnftnl11 busybox-static
 	mv "$work/node" "$dir/node"

@@ -3,17 +3,14 @@ package cluster
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"testing"
 	"time"
 
 	"github.com/onsi/gomega"
-	"golang.org/x/sys/unix"
 
 	"github.com/baokms/baokms/api/v1alpha1"
 	"github.com/baokms/baokms/internal/testutil/must"
@@ -178,7 +175,7 @@ func (o *operator) performStep(s planStatus) {
 	case v1alpha1.ActionApplyRetirement:
 		o.assertNoSecretBelow(s.Retirement.BeforeVersion)
 		p := o.providers()[next.Node]
-		must.Succeed(o.t, o.runOnNode(p, fakeSystemctl(o.t, p), next.Command))
+		must.Succeed(o.t, o.runOnNode(p, kmstest.FakeSystemctl(o.t, p), next.Command))
 	case v1alpha1.ActionRaiseMinDecryptionVersion:
 		o.assertNoSecretBelow(s.SafeMinDecryptionVersion)
 		o.assertNoNodeRetainsBelow(s.SafeMinDecryptionVersion)
@@ -196,39 +193,4 @@ func (o *operator) takePerformed() []v1alpha1.Action {
 	performed := o.performed
 	o.performed = nil
 	return performed
-}
-
-// fakeSystemctl returns a directory with a systemctl script that handles one stop and one start of
-// the provider by forwarding them to the test.
-func fakeSystemctl(t *testing.T, p *framework.Provider) string {
-	t.Helper()
-	dir := testenv.Dir(t)
-	verb, response := filepath.Join(dir, "verb"), filepath.Join(dir, "response")
-	must.Succeed(t, unix.Mkfifo(verb, 0o600))
-	must.Succeed(t, unix.Mkfifo(response, 0o600))
-	script := "#!/bin/sh\n" + `[ "$2" = bao-kms-provider.service ] && echo "$1" > ` + verb +
-		` && read -r result < ` + response + ` && [ "$result" = done ]` + "\n"
-	must.Succeed(t, os.WriteFile(filepath.Join(dir, "systemctl"), []byte(script), 0o700))
-	go func() {
-		for _, step := range []struct {
-			verb string
-			fn   func() error
-		}{{"stop\n", p.Stop}, {"start\n", func() error { return p.Start(t.Context()) }}} {
-			requested, err := os.ReadFile(verb) // blocks until the script runs
-			if err == nil && string(requested) != step.verb {
-				err = errors.New("systemctl " + string(requested))
-			}
-			if err == nil {
-				err = step.fn()
-			}
-			result := "done\n"
-			if err != nil {
-				result = err.Error() + "\n"
-			}
-			if os.WriteFile(response, []byte(result), 0) != nil || err != nil {
-				return
-			}
-		}
-	}()
-	return dir
 }
