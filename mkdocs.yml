@@ -97,6 +97,7 @@ nav:
   - Troubleshoot:
       - Provider and API server: troubleshoot.md
       - OpenBaoCluster: openbao/troubleshoot.md
+      - Lost key version: lost-key-version.md
       - runbooks/README.md
       - Provider alerts:
           - AADErrors: runbooks/OpenBaoKMSAADErrors.md

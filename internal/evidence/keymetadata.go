@@ -160,6 +160,8 @@ func (k *TransitKey) describeComparison() string {
 	return "Compared version numbers only, which cannot detect a re-created key."
 }
 
+const lostVersionHint = "If no snapshot has the version, follow docs/lost-key-version.md."
+
 // checkVersion returns an empty reason if the metadata shows no obstacle to decrypting n.
 func (k *TransitKey) checkVersion(n retirement.ScanNeed) (reason, message string) {
 	version := int(n.TransitVersion)
@@ -171,7 +173,7 @@ func (k *TransitKey) checkVersion(n retirement.ScanNeed) (reason, message string
 	switch {
 	case hash != "" && hash != n.KeyIDHash:
 		return KeyReplaced, "the key was re-created or belongs to another cluster. " +
-			"Restore an OpenBao snapshot from the time when these objects were written."
+			"Restore an OpenBao snapshot from the time when these objects were written. " + lostVersionHint
 	case version < k.minAvailable:
 		return KeyTrimmed, fmt.Sprintf("OpenBao no longer has version %d. "+
 			"It exists only in OpenBao snapshots taken before the key was trimmed.", version)
@@ -181,7 +183,7 @@ func (k *TransitKey) checkVersion(n retirement.ScanNeed) (reason, message string
 		return KeyUnusable, k.unusable
 	case version > k.latest, k.created != nil && created == 0:
 		return KeyMissing, fmt.Sprintf("the key has no version %d, so it is older than the etcd data. "+
-			"Restore a more recent OpenBao snapshot.", version)
+			"Restore a more recent OpenBao snapshot. "+lostVersionHint, version)
 	case snapshot.State == report.SnapshotRemoved:
 		return KeyRetired, fmt.Sprintf("the reporting node has retired version %d. "+
 			"Run `bao-kms-provider restore-versions` on each node first.", version)

@@ -100,14 +100,14 @@ func (r *Registry) Validate(md Metadata, rules Rules) error {
 	case len(above) > 0:
 		return newVersionError(VersionRollback, above, fmt.Sprintf(
 			"the latest version in OpenBao is %d: the responding server is lagging, or the key was "+
-				"restored from an older backup or replaced", md.Latest), rules.withRestartWarning(remedyCheckActiveNode))
+				"restored from an older backup or replaced", md.Latest), rules.restoreRemedy(remedyCheckActiveNode))
 	case len(changed) > 0:
 		return newVersionError(IdentityDrift, changed,
 			"the creation time in OpenBao differs from the recorded one: the key was replaced",
-			rules.withRestartWarning("restore the original key"))
+			rules.restoreRemedy("restore the original key"))
 	case len(missing) > 0:
 		return newVersionError(IdentityDrift, missing,
-			"OpenBao no longer lists a version that this node retains", rules.withRestartWarning(remedyRestoreVersions))
+			"OpenBao no longer lists a version that this node retains", rules.restoreRemedy(remedyRestoreVersions))
 	case len(blocked) > 0:
 		return newVersionError(VersionsBlocked, blocked, fmt.Sprintf(
 			"min_decryption_version %d or min_available_version %d blocks decryption with a version that this node retains",
@@ -116,14 +116,17 @@ func (r *Registry) Validate(md Metadata, rules Rules) error {
 	return nil
 }
 
-// withRestartWarning appends a warning to nextStep in memory mode, where a restart would hide the
-// problem.
-func (rules Rules) withRestartWarning(nextStep string) string {
+// LostVersionHint ends every remedy that asks for a key version to be restored.
+const LostVersionHint = "; if no backup has the version, follow docs/lost-key-version.md"
+
+// restoreRemedy completes nextStep, which asks for a version to be restored. It adds a warning in
+// memory mode, where a restart would hide the problem.
+func (rules Rules) restoreRemedy(nextStep string) string {
 	if rules.InMemory {
-		return nextStep + "; do not restart this provider until then, because it would adopt the current key and lose " +
+		nextStep += "; do not restart this provider until then, because it would adopt the current key and lose " +
 			"its record of the version"
 	}
-	return nextStep
+	return nextStep + LostVersionHint
 }
 
 // blockedVersionRemedy returns the remedy for VersionsBlocked.

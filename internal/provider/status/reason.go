@@ -8,6 +8,7 @@ import (
 	"github.com/baokms/baokms/internal/identity"
 	"github.com/baokms/baokms/internal/provider/fault"
 	"github.com/baokms/baokms/internal/provider/problem"
+	"github.com/baokms/baokms/internal/provider/registry"
 )
 
 // Reason is a stable code that explains why the provider is unhealthy. Only the constants below are
@@ -50,7 +51,7 @@ const (
 	checkNetwork        = "check connectivity, DNS resolution and the TLS certificate for openbao.address from this node"
 	restoreStateFiles   = "restore the state file and the checkpoint of this node's newest generation; " + seeProbeLog
 	repairStateStorage  = "repair the storage of the state directory; the provider retries the save at each probe"
-	restoreKeyInOpenBao = "restore the original Transit key with all its versions"
+	restoreKeyInOpenBao = "restore the original Transit key with all its versions" + registry.LostVersionHint
 
 	// ReportDefect is the remedy for internal errors.
 	ReportDefect = "restart the provider and report a bug"

@@ -340,6 +340,6 @@ func keyVersionRegressed(e *evaluation) (reason, message string) {
 	return ReasonKeyVersionRegressed, sentenceAbout(names, "encrypts", "encrypt", fmt.Sprintf(
 		"with a key that was superseded by %s. Do not rewrite data or retire versions. Wait for the "+
 			"promotion; if it does not occur, restore the newest state files or, for a diskless node, "+
-			"the key in OpenBao.",
+			"the key in OpenBao. If no backup has that version, follow docs/lost-key-version.md.",
 		formatKey(report.Key{KeyIDHash: newest.KeyIDHash, TransitVersion: int(newest.TransitVersion)})))
 }

@@ -329,7 +329,7 @@ func checkKeyIDs(_ context.Context, e *checkEnv) report.Check {
 		return newFailure(reasonKeyIDDiffers,
 			"the key_id derived from the creation time in OpenBao does not match the state file for Transit "+
 				formatVersions(remoteMismatches),
-			"the key was replaced; restore the original key in OpenBao")
+			"the key was replaced; restore the original key in OpenBao"+registry.LostVersionHint)
 	case e.key == nil:
 		return newPass("checked against local state only: the creation times were not read from OpenBao")
 	}
