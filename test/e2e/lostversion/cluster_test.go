@@ -25,10 +25,13 @@ import (
 // fields holds provider settings by dotted path.
 type fields = map[string]any
 
-// Settings for special nodes. A slow node never promotes a version during a test.
+// longDelay keeps a new version pending for the duration of a test.
+const longDelay = "1h"
+
+// Settings for nodes that never promote a version.
 var (
-	slowNode   = fields{"rotation.activationDelay": "1h"}
-	memoryNode = fields{"state.mode": "memory", "state.path": nil}
+	slowNode   = fields{"rotation.activationDelay": longDelay}
+	memoryNode = fields{"rotation.activationDelay": longDelay, "state.mode": "memory", "state.path": nil}
 )
 
 // cluster is a control plane whose providers pin the key.
@@ -166,14 +169,14 @@ func (c *cluster) waitForAPIServers() {
 }
 
 // rotateAfterSnapshot backs up OpenBao, rotates the key, and waits until the new version is pending on
-// the slow nodes and in use on the others.
+// the nodes with a long delay and in use on the others.
 func (c *cluster) rotateAfterSnapshot() {
 	c.t.Helper()
 	c.mustRunShell("bao operator raft snapshot save before-rotation.snap")
 	version := c.rotateKey()
 	for _, n := range c.Nodes {
 		poll.UntilSuccess(c.t, "the provider to observe the rotation", func() error {
-			if maps.Equal(c.settings[n], slowNode) {
+			if c.settings[n]["rotation.activationDelay"] == longDelay {
 				return kmstest.CheckMetric(c.t, n.Provider, `openbao_kms_rotation_state{state="pending"} 1`)
 			}
 			return kmstest.CheckMetric(c.t, n.Provider, fmt.Sprintf("openbao_kms_key_version %d", version))

@@ -3,7 +3,6 @@ package lostversion
 import (
 	"context"
 	"fmt"
-	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -142,7 +141,7 @@ func (c *cluster) rotatePastLostVersion() {
 func (c *cluster) resetProviders() {
 	c.t.Helper()
 	for _, n := range c.Nodes {
-		if maps.Equal(c.settings[n], memoryNode) {
+		if c.settings[n]["state.mode"] == "memory" {
 			must.Succeed(c.t, n.Provider.Restart(c.t.Context()))
 		} else {
 			c.mustRunShell("PATH=" + kmstest.FakeSystemctl(c.t, n.Provider) + ":$PATH\n" + c.readBlock(n, "reset"))

@@ -49,14 +49,14 @@ func TestGuideRecoversFromLostPendingVersion(t *testing.T) {
 
 // TestGuideRecoversObjectsFromEachAPIServer has two API servers that first write with the lost version
 // after the restore, so neither can read the other's objects or list their resources. The version is
-// still pending on a third node.
+// still pending on a third node, which is in memory mode.
 func TestGuideRecoversObjectsFromEachAPIServer(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
 	c.rotateKey()
 	must.Succeed(t, c.OpenBao.ConfigureKey(t.Context(), c.OpenBao.Key(), map[string]any{"min_encryption_version": 2}))
-	first, second := c.startProvider(nil), c.startProvider(memoryNode)
-	c.startProvider(slowNode)
+	first, second := c.startProvider(nil), c.startProvider(nil)
+	c.startProvider(memoryNode)
 	retire := []string{"retire-versions", "--before-version", "2"}
 	kmstest.ApplyChange(t, first.Provider, kmstest.PlanChange(t, first.Provider, retire...), retire...)
 	c.startAPIServer(first, framework.APIServerOptions{})
