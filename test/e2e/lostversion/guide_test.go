@@ -3,6 +3,7 @@ package lostversion
 import (
 	"context"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -11,6 +12,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"sigs.k8s.io/yaml"
 
 	"github.com/baokms/baokms/docs"
 	"github.com/baokms/baokms/internal/testutil/doctest"
@@ -135,6 +138,21 @@ func formatAffected(count int) string {
 func (c *cluster) rotatePastLostVersion() {
 	c.t.Helper()
 	c.assertOutput(c.runStep("rotate"), fmt.Sprintf("Version %d is ready", c.lostVersion+1))
+}
+
+// replacePin configures every node with the pin that step 5 prints.
+func (c *cluster) replacePin() {
+	c.t.Helper()
+	var pin fields
+	must.Succeed(c.t, yaml.Unmarshal([]byte(c.runStep("print-pin")), &pin))
+	for _, n := range c.Nodes {
+		var config fields
+		must.Succeed(c.t, yaml.Unmarshal([]byte(kmstest.ReadFile(c.t, n.Provider.Files.Config)), &config))
+		maps.Copy(config["transit"].(fields), pin)
+		content, err := yaml.Marshal(config)
+		must.Succeed(c.t, err)
+		must.Succeed(c.t, os.WriteFile(n.Provider.Files.Config, content, 0o600))
+	}
 }
 
 // resetProviders runs step 5, and verifies that no provider starts with an earlier version.

@@ -151,7 +151,7 @@ func TestGuideReportsObjectsLostInRestart(t *testing.T) {
 	c.startAPIServer(n, framework.APIServerOptions{StartupPath: "/readyz/ping"})
 	c.assertOutput(c.runStep("save"), formatAffected(5), "Not saved: "+secret("changed-after-saving").etcdKey())
 	c.rotatePastLostVersion()
-	c.pinVersion(1)
+	c.replacePin()
 	c.resetProviders()
 	must.Succeed(t, os.Rename(backup, filepath.Join(c.home, "lost-key-version", "backup.db")))
 	for range 2 {
