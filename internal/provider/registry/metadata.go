@@ -116,8 +116,9 @@ func (r *Registry) Validate(md Metadata, rules Rules) error {
 	return nil
 }
 
-// LostVersionHint ends every remedy that asks for a key version to be restored.
-const LostVersionHint = "; if no backup has the version, follow docs/lost-key-version.md"
+// LostVersionHint ends every remedy that asks for a key version to be restored. It names the guide
+// without its directory, because node reports contain no paths.
+const LostVersionHint = "; if no backup has the version, follow the guide lost-key-version.md"
 
 // restoreRemedy completes nextStep, which asks for a version to be restored. It adds a warning in
 // memory mode, where a restart would hide the problem.
