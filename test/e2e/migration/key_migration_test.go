@@ -188,6 +188,7 @@ func (m *keyMigration) startNewProvider(bao *framework.OpenBao, key string) {
 	next.OpenBao, next.Options.Address, next.Options.CA = bao, bao.Address(), bao.CAFile()
 	next.Options.TransitKey, next.Options.KeyLineage, next.Options.ProviderName = key, key, "new-provider"
 	next.Options.MigrateFrom = filepath.Join(m.old.Dir, "encryption-config-final.yaml")
+	next.Options.UseExistingKey = bao == m.old.OpenBao && key == m.old.Options.TransitKey
 	next.RunInit(m.T, "new-key")
 	next.InstallAndVerify(m.T)
 	next.RelocateFiles(m.T)

@@ -181,8 +181,9 @@ var installerFaults = []struct {
 	},
 	{
 		name: "full disk", args: nodeBundle, exitCode: 5, message: "no space left on device",
-		inject: "mount -t tmpfs -o size=4k tmpfs /etc/kubernetes/openbao-kms; echo > /etc/kubernetes/openbao-kms/filler",
-		repair: "test $(ls -A /etc/kubernetes/openbao-kms) = filler; umount /etc/kubernetes/openbao-kms",
+		// The second page is for the cluster's marker file, which is written first.
+		inject: "mount -t tmpfs -o size=8k tmpfs /etc/kubernetes/openbao-kms; echo > /etc/kubernetes/openbao-kms/filler",
+		repair: "test $(ls -A -I 'cluster-*' /etc/kubernetes/openbao-kms) = filler; umount /etc/kubernetes/openbao-kms",
 	},
 }
 

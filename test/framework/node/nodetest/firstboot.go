@@ -19,7 +19,7 @@ func RunForeignBundle(t *testing.T) {
 
 	c.run("ssh cp-1 sudo kubectl baokms install - < workload-b/cp-1.tar")
 	h.Run(t, kubeadmInit+` &
-		until { journalctl -u kubelet || true; } | grep 'hostPath type check failed.*cluster-workload-a'; do
+		until grep -s 'hostPath type check failed.*cluster-workload-a' /opt/log/kubelet.log; do
 			if pidof kube-apiserver; then exit 1; fi
 			sleep 0.5
 		done
