@@ -67,7 +67,7 @@ func (c *cluster) newSpec(dir *directory, contents map[string][]byte) *provision
 		Config: c.config, ServerCA: c.serverCA,
 		Intent: dir.readIntent(), UseExistingKey: c.UseExistingKey, Repin: c.Repin,
 		Nodes: describeNodes(c.Nodes), RemovedNodes: describeNodes(c.Remove),
-		Names: c.commonNames(), CIDRs: c.BoundCIDRs, Remove: c.Remove,
+		Names: c.commonNames(), CIDRs: c.roleAddresses(), Remove: c.Remove,
 		ClientCA: contents[clientCAFile], AddClientCA: contents[newClientCAFile] != nil, IssuerKeys: contents[issuerFile],
 	}
 	c.addTPMKeys(spec, dir)

@@ -83,6 +83,8 @@ type Options struct {
 	saved savedFiles
 	// recovery is the content of the RecoverFrom file, or nil. openDirectory sets it.
 	recovery *recoverySource
+	// unbindsRole is true if BoundCIDRs contained provision.AnyAddress. withRemovals sets it.
+	unbindsRole bool
 }
 
 // Defaults returns the options of a command line without flags.

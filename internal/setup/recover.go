@@ -91,8 +91,11 @@ func (s *recoverySource) restoreFiles(dir *directory) error {
 	if dir.has(configFile) {
 		existing, err := config.Parse(dir.files[configFile])
 		if err == nil && (existing.Fingerprint() != s.config.Fingerprint() || !s.config.Pin().IsZero() && existing.Pin() != s.config.Pin()) {
-			return newRecoveryError("has another identity or pinned key than "+dir.join(configFile),
-				"use the cluster's latest bundle, or another --dir")
+			fix := "use the cluster's latest bundle, or another --dir"
+			if dir.has(intentFile) && !dir.hasBundles {
+				fix = "move the directory away, because it holds only a dry run or an unfinished first run"
+			}
+			return newRecoveryError("has another identity or pinned key than "+dir.join(configFile), fix)
 		}
 	}
 	for name, content := range s.files {

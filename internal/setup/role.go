@@ -36,7 +36,19 @@ func (o Options) withRemovals(given Options) (Options, error) {
 		return o, newFlagError("remove", "would leave the cluster without a node or name", "add its successor first, or in the same run")
 	}
 	o.Nodes, o.CertCommonName, o.BoundCIDRs = nodes, names, slices.DeleteFunc(slices.Clone(o.BoundCIDRs), isRemoved)
+	// Unbinding is not saved, because later runs would undo every new binding.
+	if o.unbindsRole = slices.Contains(o.BoundCIDRs, provision.AnyAddress); o.unbindsRole {
+		o.BoundCIDRs = nil
+	}
 	return o, nil
+}
+
+// roleAddresses returns the addresses that the role must admit.
+func (o *Options) roleAddresses() []string {
+	if o.unbindsRole {
+		return []string{provision.AnyAddress}
+	}
+	return o.BoundCIDRs
 }
 
 // checkRole reports values that would make the role too permissive, or that the printed commands

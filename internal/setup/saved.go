@@ -96,8 +96,12 @@ func (o Options) withSavedOptions(dir *directory) (Options, error) {
 			p.add(f.Name, "differs from the first run and cannot change", "use "+first+"; "+startOverFix)
 		}
 	}
-	// Adding a node must not lock out the others.
-	o.Nodes, o.BoundCIDRs = union(saved.Nodes, o.Nodes), union(saved.BoundCIDRs, o.BoundCIDRs)
+	// Adding a node must not lock out the others. Until the first run has finished, the flags replace
+	// the lists instead, so that a typo in a dry run can be corrected.
+	if dir.readIntent() == nil {
+		o.Nodes, o.BoundCIDRs = slices.Concat(saved.Nodes, o.Nodes), slices.Concat(saved.BoundCIDRs, o.BoundCIDRs)
+	}
+	o.Nodes, o.BoundCIDRs = union(o.Nodes), union(o.BoundCIDRs)
 	return o, p.err(o.options())
 }
 

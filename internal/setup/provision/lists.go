@@ -74,13 +74,16 @@ func (m mergedList) describe(noun string) (summaries []string) {
 // merge returns the new list. It refuses a result that locks out a node without being told to, or that
 // still admits a removed entry. The merge function of script.tmpl follows the same rules.
 func (e listEdit) merge(role string) (mergedList, error) {
+	if e.unbinds() {
+		// As an entry, AnyAddress would exclude IPv6.
+		return mergedList{entries: []string{}, removed: e.live}, nil
+	}
 	result := mergedList{entries: slices.Clone(e.live)}
 	if len(e.live) == 0 && e.kind != plainList {
 		result.entries = []string{e.everything()}
 	}
-	if e.kind == addressList && len(e.live) == 0 && len(e.add) > 0 &&
-		!slices.Contains(e.add, AnyAddress) && !slices.Contains(e.remove, AnyAddress) {
-		return result, newUnboundRoleError(role)
+	if e.kind == addressList && len(e.live) == 0 && len(e.add) > 0 && !slices.Contains(e.remove, AnyAddress) {
+		return result, newUnboundRoleError(role, e.add)
 	}
 	remove, err := e.resolveRemovals(role)
 	if err != nil {
@@ -108,9 +111,14 @@ func (e listEdit) merge(role string) (mergedList, error) {
 	return result, nil
 }
 
-func newUnboundRoleError(role string) *problem.Error {
-	return problem.New(CodeLockout, "the role "+role+" admits every address, so binding it locks out each node that --bound-cidrs omits",
-		"list the addresses of all nodes, and confirm with --remove "+AnyAddress)
+// unbinds reports whether the edit asks for a list that admits every address.
+func (e listEdit) unbinds() bool { return e.kind == addressList && slices.Contains(e.add, AnyAddress) }
+
+func newUnboundRoleError(role string, addresses []string) *problem.Error {
+	return problem.New(CodeLockout,
+		fmt.Sprintf("the role %s admits every address, so binding it to %s locks out each node with another one", role, joinList(addresses)),
+		"pass the addresses of all nodes to --bound-cidrs, and confirm with --remove "+AnyAddress+
+			"; to leave the role unbound, pass --bound-cidrs "+AnyAddress)
 }
 
 func (e listEdit) newLastEntryError(role string) *problem.Error {

@@ -42,12 +42,12 @@ type Change struct {
 	node  string
 }
 
+// changeKind marks the changes that need special handling. The zero value is a plain write.
 type changeKind int
 
 const (
-	plainWrite changeKind = iota
 	// keyCreation places the creator mark and then creates the key.
-	keyCreation
+	keyCreation changeKind = iota + 1
 	roleUpdate
 	// secretIDCreation returns the SecretID of Change.node.
 	secretIDCreation
@@ -65,7 +65,8 @@ func NewPlan(spec *Spec, state State) (*Plan, error) {
 		}
 	}
 	for _, entry := range spec.Remove {
-		if state.isKnown && !slices.ContainsFunc(p.revoked, func(revoked string) bool { return revoked == entry || NodeOf(revoked) == entry }) {
+		matches := func(revoked string) bool { return NormalizeCIDR(revoked) == NormalizeCIDR(entry) || NodeOf(revoked) == entry }
+		if state.isKnown && !slices.ContainsFunc(p.revoked, matches) {
 			p.warn("Removing %s revokes nothing, because the role %s has no such entry", entry, spec.rolePath())
 		}
 	}

@@ -35,7 +35,7 @@ func (p *Plan) planRoleCreation() error {
 	// OpenBao renders and parses the default policy on every request. Omitting it doubles throughput.
 	data := fields{"token_no_default_policy": true, "token_ttl": "1h", "token_max_ttl": "1h"}
 	for _, edit := range s.listEdits(&Role{}) {
-		if len(edit.add) > 0 {
+		if len(edit.add) > 0 && !edit.unbinds() {
 			data[edit.field] = edit.add
 		}
 	}

@@ -39,7 +39,7 @@ func (p *Plan) Script(cli string) (string, error) {
 		"KeyPath": s.keyPath(), "CLI": cli, "Addresses": s.Config.OpenBao.Address, "Namespace": s.Config.OpenBao.Namespace,
 		"ServerName": s.Config.OpenBao.TLSServerName, "ServerCA": string(s.ServerCA), "Steps": steps,
 		"UnknownTPMKey": newUnknownTPMKeyError(s.rolePath(), "a node").Error(),
-		"AnyAddress":    AnyAddress, "UnboundRole": newUnboundRoleError(s.rolePath()).Error(),
+		"AnyAddress":    AnyAddress, "UnboundRole": newUnboundRoleError(s.rolePath(), s.CIDRs).Error(),
 		"HasEdits": slices.ContainsFunc(p.Changes, func(c Change) bool { return len(c.edits) > 0 }),
 	})
 	return b.String(), err
@@ -74,7 +74,11 @@ func (p *Plan) renderKeyCheck() string {
 	checks := []string{require(command(`absent %s || [ "$(get %[1]s type)" = transit ]`, mount),
 		problem.New(CodeMountType, s.Config.Transit.MountPath+" is not a Transit secrets engine", "choose another path"))}
 	if p.Key == CreateKey {
-		return lines(append(checks, require(command("absent %s || ", key)+p.renderMarkTest(), s.newExistingKeyError()))...)
+		// The role is created after the key, so the mark and the role together prove that the key existed.
+		lost := problem.New(CodeKeyMissing, "these commands have already created the key "+key+", and it is now missing", restoreFix)
+		return lines(append(checks,
+			require(command("absent %s || ", key)+p.renderMarkTest(), s.newExistingKeyError()),
+			require(command("! absent %s || absent %s || ! ", key, s.rolePath())+p.renderMarkTest(), lost))...)
 	}
 	checks = append(checks, require(command("! absent %s", key), s.newMissingKeyError(false)))
 	if pin := s.Config.Pin(); p.Key == VerifyKey {

@@ -51,6 +51,27 @@ func (c *cluster) assertCommandsFail(script, want string) {
 	}
 }
 
+func TestInitForgetsTypoInDryRun(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, config.MethodCert)
+	c.printCommands(addNodes("cp-1", "typo"), bind("192.0.2.1"))
+	c.mustInit(addNodes("cp-1", "cp-2"), bind(loopback))
+	if role := fmt.Sprint(c.read(c.rolePath())); strings.Contains(role, "typo") || strings.Contains(role, "192.0.2.1") {
+		t.Errorf("the role admits an entry of the dry run: %s", role)
+	}
+	c.assertWorks("cp-2")
+}
+
+func TestOldCommandsDoNotReplaceDeletedKey(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, config.MethodCert)
+	script := c.printCommands()
+	must.Succeed(t, c.runCommands(script))
+	c.write(c.keyPath()+"/config", map[string]any{"deletion_allowed": true})
+	c.delete(c.keyPath())
+	c.assertCommandsFail(script, "restore OpenBao")
+}
+
 func TestInitFinishesWithNodeCredential(t *testing.T) {
 	forEachMethod(t, func(t *testing.T, c *cluster) {
 		c.options.Nodes, c.options.BoundCIDRs = []string{"cp-1", "cp-2"}, []string{loopback}

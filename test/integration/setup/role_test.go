@@ -51,10 +51,27 @@ func TestInitBindsUnboundRoleOnlyOnRequest(t *testing.T) {
 		if c.canLogIn(n, loopback) || !c.canLogIn(n, "127.0.0.2") {
 			t.Error("only the bound address may log in")
 		}
-		c.mustInit(bind(provision.AnyAddress))
-		if !c.canLogIn(n, loopback) {
-			t.Error("the role is still bound")
+		// This follows the advice for removing the last address.
+		c.assertRefused(provision.CodeNotRemoved, remove("127.0.0.2"))
+		c.mustInit(remove("127.0.0.2"), bind(provision.AnyAddress))
+		c.mustInit()
+		assertUnbound := func() {
+			t.Helper()
+			// Any entry would exclude one address family.
+			if bound, _ := c.read(c.rolePath())["token_bound_cidrs"].([]any); len(bound) > 0 || !c.canLogIn(n, loopback) {
+				t.Errorf("the role is still bound to %v", bound)
+			}
 		}
+		assertUnbound()
+
+		c.mustInit(bind("127.0.0.2"), remove(provision.AnyAddress))
+		must.Succeed(t, c.runCommands(c.printCommands(bind(provision.AnyAddress))))
+		assertUnbound()
+		if message := c.assertRefused(provision.CodeLockout); !strings.Contains(message, "127.0.0.2") {
+			t.Errorf("the error does not name the saved address: %s", message)
+		}
+		c.mustInit(bind(provision.AnyAddress))
+		c.mustInit()
 	})
 }
 
