@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -221,6 +222,8 @@ func (f *fakeOpenBao) handleRequest(operation, token string, body map[string]any
 	case operation == "renew":
 		return f.extendLease(token, lease, time.Duration(body["increment"].(float64))*time.Second)
 	}
+	// A request that was in flight can succeed just after a rejection, which ends the client's delay.
+	maps.DeleteFunc(f.rejected, func(key string, _ time.Time) bool { return strings.HasPrefix(key, operation+" ") })
 	return 200, map[string]string{
 		"encrypt": `{"data":{"ciphertext":"vault:v1:eA=="}}`,
 		"decrypt": `{"data":{"plaintext":"eA=="}}`,

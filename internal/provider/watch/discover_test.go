@@ -280,6 +280,7 @@ func TestDiscoveryLockTimeoutDoesNotConsumeRateLimit(t *testing.T) {
 		if err := n.watcher.Discover(t.Context(), unknownKeyID(), nil); fault.CauseOf(err) != fault.DiscoveryFailed {
 			t.Errorf("with the lock held: %v, want DiscoveryFailed", err)
 		}
+		synctest.Wait() // the attempt times out at the same instant as its caller
 		n.watcher.unlock()
 		if err := n.watcher.Discover(t.Context(), unknownKeyID(), nil); err != nil {
 			t.Error(err)

@@ -57,6 +57,28 @@ func TestInitAgainChangesNothing(t *testing.T) {
 	})
 }
 
+func TestInitPinsIdentity(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, config.MethodJWT)
+	o := &c.options
+	o.InstanceID, o.TransitKey, o.ProviderName, o.ClusterID = "my-instance", "my-key", "my-provider", "my-cluster"
+	o.TransitMountID, o.KeyLineage = "my-mount-id", "my-lineage"
+	c.mustInit()
+	original := c.readFiles()["config.yaml"]
+	for _, mode := range []string{config.OnDisk, config.InMemory} {
+		text := original + "state: {mode: " + mode + "}\n"
+		if _, err := config.Parse([]byte(text)); err != nil {
+			t.Fatalf("the generated configuration is invalid in %s mode: %v", mode, err)
+		}
+		for _, value := range []string{o.InstanceID, o.TransitMount, o.TransitKey, o.ProviderName, o.ClusterID, o.TransitMountID, o.KeyLineage} {
+			_, err := config.Parse([]byte(strings.ReplaceAll(text, value+`"`, value+`x"`)))
+			if err == nil || !strings.Contains(err.Error(), "transit.fingerprint") {
+				t.Errorf("%s mode with a typo in %s: got %v, want a fingerprint error", mode, value, err)
+			}
+		}
+	}
+}
+
 func TestInitRefusesSecondClusterWithSameName(t *testing.T) {
 	forEachMethod(t, func(t *testing.T, second *cluster) {
 		first := newCluster(t, config.MethodCert)

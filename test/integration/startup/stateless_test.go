@@ -3,9 +3,6 @@ package startup
 import (
 	"bytes"
 	"net/http"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -15,36 +12,6 @@ import (
 	"github.com/baokms/baokms/test/framework"
 	"github.com/baokms/baokms/test/framework/testenv"
 )
-
-func TestInitPinsIdentity(t *testing.T) {
-	t.Parallel()
-	run := func(args ...string) ([]byte, error) {
-		return exec.CommandContext(t.Context(), testenv.Binaries(t).Provider, args...).CombinedOutput()
-	}
-	dir := filepath.Join(testenv.Dir(t), "out")
-	if output, err := run(append(strings.Fields(`init workload-a --auth-method jwt --address https://127.0.0.1:1 --instance-id my-instance
-		--transit-mount my-mount --transit-key my-key --provider-name my-provider --cluster-id my-cluster
-		--transit-mount-id my-mount-id --key-lineage-id my-lineage
-		--jwt-issuer https://issuer.example.net --jwt-audience openbao --jwt-subject node --dir`),
-		dir, "--ca", testenv.CA(t).CertFile())...); err != nil {
-		t.Fatalf("init: %v\n%s", err, output)
-	}
-	path := filepath.Join(dir, "config.yaml")
-	if output, err := run("config", "--config", path); err != nil {
-		t.Fatalf("the generated configuration is invalid: %v\n%s", err, output)
-	}
-	original, err := os.ReadFile(path)
-	must.Succeed(t, err)
-	for _, mode := range []string{"file", "memory"} {
-		for _, value := range []string{"my-instance", "my-mount", "my-key", "my-provider", "my-cluster", "my-mount-id", "my-lineage"} {
-			mistyped := strings.ReplaceAll(string(original), value+`"`, value+`x"`) + "state: {mode: " + mode + "}\n"
-			must.Succeed(t, os.WriteFile(path, []byte(mistyped), 0o600))
-			if output, err := run("config", "--config", path); err == nil || !bytes.Contains(output, []byte("transit.fingerprint")) {
-				t.Errorf("%s mode with a typo in %s: got %v, want a fingerprint error\n%s", mode, value, err, output)
-			}
-		}
-	}
-}
 
 func TestUnpinnedTypoStopsEncryptAfterDecrypt(t *testing.T) {
 	t.Parallel()
