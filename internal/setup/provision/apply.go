@@ -1,9 +1,14 @@
 package provision
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"net/http"
+	"strings"
 	"time"
+
+	"github.com/openbao/openbao/api/v2"
 
 	"github.com/baokms/baokms/internal/identity"
 )
@@ -32,7 +37,7 @@ func (s *Server) Apply(ctx context.Context, p *Plan, r Recorder) (pin identity.P
 		case secretIDCreation:
 			err = s.createSecretID(ctx, change, r)
 		default:
-			_, err = s.write(ctx, change.Path, change.fields)
+			_, err = s.applyChange(ctx, change)
 		}
 		if err != nil {
 			return pin, i, err
@@ -40,6 +45,21 @@ func (s *Server) Apply(ctx context.Context, p *Plan, r Recorder) (pin identity.P
 	}
 	pin, err = s.pinKey(ctx, p.Key, state)
 	return pin, len(p.Changes), err
+}
+
+// applyChange sends the write of a change. A standby routes and validates a write before it forwards
+// it, so it rejects one whose mount or role it has not replicated yet. Such a write has no effect, and
+// is repeated for a while.
+func (s *Server) applyChange(ctx context.Context, change Change) (secret *api.Secret, err error) {
+	_, waitErr := s.awaitStandby(ctx, func() (bool, error) {
+		secret, err = s.client.Logical().WriteWithContext(ctx, change.Path, change.fields)
+		response, ok := errors.AsType[*api.ResponseError](err)
+		// Under sys/mounts, OpenBao reports a missing mount with 400.
+		isAbsent := ok && !response.RawError && (response.StatusCode == http.StatusNotFound ||
+			response.StatusCode == http.StatusBadRequest && strings.HasSuffix(change.Path, "/tune"))
+		return !isAbsent, nil
+	})
+	return cmp.Or(secret, &api.Secret{}), cmp.Or(waitErr, s.describeFailure("write", change.Path, err))
 }
 
 // createKey creates the key unless another directory does. OpenBao reports success for a key that
@@ -69,7 +89,7 @@ func (s *Server) createKey(ctx context.Context, change Change, livePolicy string
 	if err := r.SaveMark(mark); err != nil {
 		return state, err
 	}
-	if _, err := s.write(ctx, change.Path, change.fields); err != nil {
+	if _, err := s.applyChange(ctx, change); err != nil {
 		return state, err
 	}
 	exists, err := s.awaitStandby(ctx, func() (bool, error) {
@@ -112,7 +132,7 @@ func (s *Server) awaitStandby(ctx context.Context, condition func() (bool, error
 }
 
 func (s *Server) createSecretID(ctx context.Context, change Change, r Recorder) error {
-	created, err := s.write(ctx, change.Path, change.fields)
+	created, err := s.applyChange(ctx, change)
 	if err != nil {
 		return err
 	}

@@ -219,3 +219,26 @@ func TestInitNeedsOnlyDocumentedPermissions(t *testing.T) {
 		c.assertWorks("cp-3")
 	})
 }
+
+// Behind a load balancer, the write that follows a new mount can reach a standby that lacks the mount.
+func TestInitWaitsForLaggingStandby(t *testing.T) {
+	forEachMethod(t, func(t *testing.T, c *cluster) {
+		var rejected sync.Map
+		c.intercept().reset(func(_ int, forward http.HandlerFunc, w http.ResponseWriter, r *http.Request) {
+			if r.Method != http.MethodGet && !strings.HasPrefix(r.URL.Path, "/v1/sys/") {
+				if _, isRepeated := rejected.LoadOrStore(r.URL.Path, true); !isRepeated {
+					http.Error(w, `{"errors":["no handler for route"]}`, http.StatusNotFound)
+					return
+				}
+			}
+			forward(w, r)
+		})
+		c.mustInit()
+		if _, ok := rejected.Load("/v1/" + c.rolePath()); !ok {
+			t.Error("the write of the role was not rejected")
+		}
+		if c.read(c.keyPath()) == nil || c.read(c.rolePath()) == nil {
+			t.Error("the key or the role is missing")
+		}
+	})
+}
