@@ -65,7 +65,9 @@ func NewPlan(spec *Spec, state State) (*Plan, error) {
 		}
 	}
 	for _, entry := range spec.Remove {
-		matches := func(revoked string) bool { return NormalizeCIDR(revoked) == NormalizeCIDR(entry) || NodeOf(revoked) == entry }
+		matches := func(revoked string) bool {
+			return NormalizeCIDR(revoked) == NormalizeCIDR(entry) || NodeOf(revoked) == entry
+		}
 		if state.isKnown && !slices.ContainsFunc(p.revoked, matches) {
 			p.warn("Removing %s revokes nothing, because the role %s has no such entry", entry, spec.rolePath())
 		}
