@@ -37,6 +37,9 @@ const (
 	EncryptFile = "encryption-config.yaml"
 	// FinalFile is the EncryptionConfiguration of stage 3 and of a new cluster.
 	FinalFile = "encryption-config-final.yaml"
+	// MigrateFromFile is the EncryptionConfiguration that the bundle replaces, if any. It holds the keys
+	// of older data.
+	MigrateFromFile = "recovery-migrate-from.yaml"
 )
 
 // SavedPath is where a node keeps the bundle that was installed last.
