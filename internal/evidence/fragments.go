@@ -7,6 +7,8 @@ import (
 	"slices"
 
 	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/baokms/baokms/internal/apiserver/resources"
 )
 
 // An object in protobuf encoding is wrapped in a runtime.Unknown, which starts with a TypeMeta and
@@ -59,7 +61,7 @@ func (c *counter) identifyValues(location string, fragment []byte) {
 	for value := range findValues(fragment, typeMetaPrefix) {
 		// Secrets are already counted. The API server's unencrypted address leases are Endpoints.
 		kind := readKind(value)
-		if resource, isKnown := builtInKinds()[kind]; isKnown && kind != "Secret" && kind != "Endpoints" {
+		if resource, isKnown := resources.ByKind()[kind]; isKnown && kind != "Secret" && kind != "Endpoints" {
 			c.countResidual(location, []byte(findStoragePath(resource)), Identity, nil)
 		}
 	}

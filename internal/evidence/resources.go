@@ -5,9 +5,9 @@ import (
 	"strings"
 	"sync"
 
-	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/runtime/schema"
-	"k8s.io/client-go/kubernetes/scheme"
+
+	"github.com/baokms/baokms/internal/apiserver/resources"
 )
 
 // specialPaths lists the resources that are not stored under their name.
@@ -23,27 +23,14 @@ var specialPaths = map[string]schema.GroupResource{
 	"oauth/authorizetokens": {Group: "oauth.openshift.io", Resource: "oauthauthorizetokens"},
 }
 
-// builtInKinds maps the kinds that client-go knows to their resources.
-var builtInKinds = sync.OnceValue(func() map[string]schema.GroupResource {
-	resources := map[string]schema.GroupResource{}
-	for kind := range scheme.Scheme.AllKnownTypes() {
-		isAlias := kind.Group == "extensions" || kind.Group == "events.k8s.io" // stored under another group
-		if !isAlias && scheme.Scheme.Recognizes(kind.GroupVersion().WithKind(kind.Kind+"List")) {
-			plural, _ := meta.UnsafeGuessKindToResource(kind)
-			resources[kind.Kind] = plural.GroupResource()
-		}
-	}
-	return resources
-})
-
 // builtInResources maps storage paths to resources. Unlike custom resources, built-in resources are
 // stored without their group.
 var builtInResources = sync.OnceValue(func() map[string]schema.GroupResource {
-	resources := maps.Clone(specialPaths)
-	for _, resource := range builtInKinds() {
-		resources[resource.Resource] = resource
+	paths := maps.Clone(specialPaths)
+	for _, resource := range resources.ByKind() {
+		paths[resource.Resource] = resource
 	}
-	return resources
+	return paths
 })
 
 // resolveStoragePath returns the API resource for a resource as spelled in etcd keys.
