@@ -17,7 +17,7 @@ type bundleBuilder struct {
 // buildBundle returns the bundle of a node. files holds the output directory's files by name.
 func (c *cluster) buildBundle(node string, files map[string][]byte) (*bundle.Bundle, error) {
 	b := &bundleBuilder{Bundle: c.describeBundle(node), data: c.newTemplateData()}
-	b.data.Fingerprint, b.data.Groups, b.data.Talos, b.data.Bundle = b.Fingerprint, c.groups, c.talos, b.Bundle
+	b.data.Fingerprint, b.data.Talos, b.data.Bundle = b.Fingerprint, c.talos, b.Bundle
 
 	b.addProviderFile(configFile, c.instance.ConfigPath(), c.configText)
 	b.addProviderFile(caFile, c.CACertFile, c.serverCA)
@@ -31,7 +31,7 @@ func (c *cluster) buildBundle(node string, files map[string][]byte) (*bundle.Bun
 			b.ExternalFiles = append(b.ExternalFiles, credential.path)
 		}
 	}
-	b.addEncryptionConfigs()
+	b.addEncryptionConfigs(c.encrypted)
 	if err := c.addRecoveryFiles(b.Bundle); err != nil {
 		return nil, err
 	}
@@ -56,7 +56,7 @@ func (c *cluster) buildBundle(node string, files map[string][]byte) (*bundle.Bun
 func (c *cluster) describeBundle(node string) *bundle.Bundle {
 	b := &bundle.Bundle{
 		Cluster: c.Name, Platform: c.For, ProviderName: c.ProviderName, Fingerprint: c.config.Fingerprint(),
-		Instance: int(c.instance), Service: c.instance.Name(),
+		Instance: int(c.instance), Service: c.instance.Name(), Resources: c.Resources,
 	}
 	if node != anyNode {
 		b.Node = node
@@ -66,11 +66,6 @@ func (c *cluster) describeBundle(node string) *bundle.Bundle {
 	}
 	if c.MigrateFrom != "" {
 		b.MigrateFromSHA256 = bundle.Checksum(c.source.content)
-	}
-	for _, group := range c.groups {
-		if group.Name != "" {
-			b.Resources = append(b.Resources, group.Resources...)
-		}
 	}
 	return b
 }
@@ -95,13 +90,14 @@ func (b *bundleBuilder) addPlatformFile(name, target string) {
 	b.addTemplate(name, bundle.File{Name: name, Role: bundle.RolePlatform, Target: target, Mode: 0o600})
 }
 
-func (b *bundleBuilder) addEncryptionConfigs() {
+func (b *bundleBuilder) addEncryptionConfigs(e encryptedResources) {
 	f := bundle.File{Role: bundle.RoleEncryption, Mode: 0o640}
 	if b.Platform != Talos {
 		f.Target, f.Group = encryptionPath, b.data.SocketDirGroup
 	}
-	for _, stage := range []struct{ name, step string }{{bundle.PrepareFile, "prepare"}, {bundle.EncryptFile, ""}, {bundle.FinalFile, "final"}} {
-		f.Name, b.data.Step = stage.name, stage.step
+	b.data.IsRemoval = len(withoutResources(b.data.StagedResources, b.Resources...)) > 0
+	for i, name := range encryptionFiles {
+		f.Name, b.data.Stage, b.data.Rules = name, i+1, e.rules[name]
 		b.addTemplate(bundle.EncryptFile, f)
 	}
 }

@@ -104,7 +104,7 @@ func newRun(ctx context.Context, o Options) (*run, error) {
 	r.report = &output.Report{
 		Provider: &report.Provider{Name: r.ProviderName, Version: r.Build.Version, Fingerprint: r.config.Fingerprint()},
 		OpenBao:  &output.OpenBao{Namespace: r.Namespace, Changes: []output.OpenBaoChange{}},
-		Warnings: r.describeIgnoredEnvironment(),
+		Warnings: slices.Concat(r.describeIgnoredEnvironment(), r.describeIgnoredRemovals()),
 	}
 	r.report.Finalize(output.KindInit)
 	return r, nil
@@ -156,9 +156,14 @@ func (r *run) finish(ctx context.Context, pin identity.Pin) (err error) {
 		r.report.Next = []output.Step{r.snapshotStep()}
 	}
 	r.reportReplacedKeys()
-	r.report.Next = append(r.report.Next, r.nextSteps(r.dir, bundles)...)
+	r.report.Next = slices.Concat(r.report.Next, r.describeEncryptionChange(r.dir), r.nextSteps(r.dir, bundles))
 	if err := r.dir.removeNodes(r.Remove); err != nil {
 		return err
+	}
+	if r.dropsOldKeys {
+		if err := os.RemoveAll(r.dir.join(migrateFromFile)); err != nil {
+			return err
+		}
 	}
 	return errors.Join(os.RemoveAll(r.dir.join(intentFile)), os.RemoveAll(r.dir.join(newClientCAFile)))
 }
@@ -169,7 +174,7 @@ type cluster struct {
 	config     *config.Config
 	configText []byte
 	serverCA   []byte
-	groups     []resourceGroup
+	encrypted  encryptedResources
 	talos      talosAPIServer
 	enrollment enrollment
 }
@@ -234,19 +239,18 @@ func (c *cluster) generateBundles(contents map[string][]byte) (files []file, bun
 
 // generateSharedFiles returns the files that do not depend on a node.
 func (c *cluster) generateSharedFiles(dir *directory) ([]file, error) {
-	settings, settingsErr := marshalSettings(c.saved.settings.text, c.savedSettings(c.config))
-	plan, planErr := c.renderPlan()
+	settings, settingsErr := marshalSettings(c.saved.settings.text, c.savedSettings())
+	plan, planErr := c.updatePlan(dir)
 	files := []file{
 		{configFile, 0o640, "provider configuration and permanent identity", c.configText},
 		{gitignoreFile, 0o644, "", dir.keepExisting(gitignoreFile, []byte(gitignore))},
 		{caFile, 0o644, "", c.serverCA},
-		{planFile, 0o644, "KMSRotationPlan for the optional manager", dir.keepExisting(planFile, plan)},
+		{planFile, 0o644, "KMSRotationPlan for the optional manager", plan},
+	}
+	if err := c.checkSavedSource(dir); err != nil {
+		return nil, err
 	}
 	if c.MigrateFrom != "" {
-		if dir.has(migrateFromFile) && !slices.Equal(dir.files[migrateFromFile], c.source.content) {
-			return nil, newFlagError("migrate-from", "differs from the saved "+migrateFromFile+", whose keys older etcd backups may need",
-				"omit the flag; if no node uses the bundles yet, move the saved file away and run init again")
-		}
 		files = append(files, file{migrateFromFile, 0o600, "secret; older etcd backups need it", c.source.content})
 	}
 	if c.For == Talos {
@@ -257,8 +261,16 @@ func (c *cluster) generateSharedFiles(dir *directory) ([]file, error) {
 	return files, cmp.Or(settingsErr, planErr)
 }
 
-func (c *cluster) renderPlan() ([]byte, error) {
-	resources := c.describeBundle(anyNode).Resources
+// updatePlan returns the content of planFile. It follows the resources unless the user has edited it.
+func (c *cluster) updatePlan(dir *directory) ([]byte, error) {
+	previous, err := c.renderPlan(c.encrypted.previous)
+	if dir.has(planFile) && !slices.Equal(dir.files[planFile], previous) {
+		return dir.files[planFile], err
+	}
+	return c.renderPlan(c.Resources)
+}
+
+func (c *cluster) renderPlan(resources []string) ([]byte, error) {
 	return renderTemplate(planFile, map[string]any{
 		"Name": c.instanceName(), "ProviderName": c.ProviderName,
 		"TransitKey": c.TransitMount + "/keys/" + c.TransitKey, "Namespace": c.Namespace,

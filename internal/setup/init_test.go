@@ -178,7 +178,6 @@ func TestRerunRejectsConflicts(t *testing.T) {
 		"explicit default":      {"instance-id", func(o *Options) { o.ExplicitFlags = []string{"instance-id"} }},
 		"address":               {"address", func(o *Options) { o.Address = "https://other:8200" }},
 		"platform":              {"for", func(o *Options) { o.For = K3s }},
-		"resources":             {"resources", func(o *Options) { o.Resources = []string{"configmaps"} }},
 		"lost CA key":           {"dir", func(o *Options) { remove(o, clientCAKeyFile) }},
 		"lost migration source": {"migrate-from", func(o *Options) { remove(o, migrateFromFile) }},
 		"lost configuration":    {"dir", func(o *Options) { remove(o, configFile) }},

@@ -13,19 +13,9 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/baokms/baokms/internal/apiserver/encryptionconfig"
+	"github.com/baokms/baokms/internal/apiserver/resources"
 	"github.com/baokms/baokms/internal/provider/config"
 )
-
-// resourceGroup is an element of an EncryptionConfiguration's resources list.
-type resourceGroup struct {
-	Resources []string
-	// Name is the name of this provider in the group, or empty if the group is not encrypted.
-	Name string
-	// SocketPath is the path of this provider's KMS socket.
-	SocketPath string
-	// OtherProviders holds the remaining providers as indented YAML.
-	OtherProviders string
-}
 
 // formatProviders returns providers as indented YAML. It preserves the original scalars, so that a
 // key named 2026-01-01 is not converted to a timestamp.
@@ -103,13 +93,24 @@ func checkMigratable(c *encryptionconfig.Config) (text, fix string) {
 			}
 			listed[resource] = true
 		}
-		switch {
-		case len(rule.Providers) > 1 && rule.Providers[0].Type == encryptionconfig.Identity:
-			return "lists identity before another provider, which indicates an unfinished migration",
-				"finish enabling or disabling encryption on every API server, so that identity is the last or only provider"
-		case newestInstance(rule.Providers) > newestInstance(rule.Providers[:1]):
+		if newestInstance(rule.Providers) > newestInstance(rule.Providers[:1]) {
 			return "already includes this provider for decryption only, which indicates an unfinished migration",
 				"continue with the previously generated files"
+		}
+	}
+	return checkSourceNames(c)
+}
+
+// checkSourceNames rejects a misspelled resource. Correcting it would not be safe, because the objects of
+// the intended resource are not encrypted with the rule's providers. Resources that only other
+// Kubernetes versions have are accepted.
+func checkSourceNames(c *encryptionconfig.Config) (text, fix string) {
+	for i, rule := range c.Rules {
+		for j, name := range rule.Resources {
+			if misspelled, ok := errors.AsType[*resources.NameError](resources.CheckName(name)); ok {
+				return fmt.Sprintf("has a name that matches no resource in resources[%d].resources[%d]", i, j),
+					"delete that name from a copy of the file, and do not correct it there; in --resources, " + misspelled.Fix()
+			}
 		}
 	}
 	return "", ""
@@ -137,16 +138,17 @@ const portStride = 10
 
 // withMigrationSource reads the --migrate-from file, if any, and returns a copy of o for the next
 // instance. Paths and ports that have their default values move to that instance. A lower number is
-// never reused, because its state may still be on the nodes.
+// never reused, because its state may still be on the nodes. Without the file, the instance is the
+// recorded one.
 func (o Options) withMigrationSource() Options {
-	o.instance = config.FirstInstance
 	if o.MigrateFrom == "" {
+		o.instance, o.source = max(config.FirstInstance, o.saved.settings.recorded.Instance), migrationSource{}
 		return o
 	}
 	if o.source.content == nil { // a pipe can be read only once
 		o.source = o.readMigrationSource()
 	}
-	o.instance = max(o.instance, newestInstance(o.source.config.Providers())+1)
+	o.instance = max(config.FirstInstance, newestInstance(o.source.config.Providers())+1)
 	for field, defaultPath := range map[*string]string{
 		&o.CACertFile: caPath, &o.JWTFile: jwtPath, &o.CertFile: certPath, &o.CertKeyFile: keyPath, &o.SecretIDFile: secretPath,
 		&o.ClientCertFile: certPath, &o.ClientKeyFile: keyPath,
@@ -170,45 +172,52 @@ func (o Options) withMigrationSource() Options {
 // isKeyMigration reports whether the generated provider runs next to an earlier instance.
 func (o *Options) isKeyMigration() bool { return o.instance > config.FirstInstance }
 
-// migrateResourceGroups returns the groups of the existing EncryptionConfiguration, with this
-// provider added to each encrypted group. Problems never quote the file, because it contains keys.
-func (p flagProblems) migrateResourceGroups(o *Options) (groups []resourceGroup) {
-	if !slices.Equal(o.Resources, Defaults().Resources) {
-		p.add("resources", "cannot be combined with --migrate-from", "remove it; the existing file determines the resources")
-	}
+// checkMigrationSource reports whether this provider can be added to the --migrate-from file. Problems
+// never quote the file, because it contains keys.
+func (p flagProblems) checkMigrationSource(o *Options) bool {
 	if o.source.problem != "" {
 		p.add("migrate-from", "refers to a file that "+o.source.problem, o.source.fix)
-		return nil
+		return false
 	}
 	// init would change an existing role, and the old role's name is unknown.
 	if suffix := o.instance.Suffix(); o.AuthRole != o.ProviderName && !strings.HasSuffix(o.AuthRole, suffix) {
 		p.add("auth-role", "may be the role of the running provider, which would lose access to its key",
 			"omit it, or use a new name that ends in "+suffix)
 	}
-	encrypted := 0
-	for _, rule := range o.source.config.Rules {
-		otherProviders, err := formatProviders(rule.Providers)
-		if err != nil { // Omit the error, which may quote a key.
-			p.add("migrate-from", "refers to a file whose providers cannot be copied", "remove YAML tags from a copy of the file")
-		}
-		added := resourceGroup{Resources: rule.Resources, SocketPath: o.instance.SocketPath(), OtherProviders: otherProviders}
-		if rule.Providers[0].Type != encryptionconfig.Identity {
-			encrypted++
-			added.Name = o.ProviderName
-			if encrypted > 1 { // the API server requires unique KMS provider names
-				added.Name += fmt.Sprintf("-%d", encrypted)
-			}
-		}
-		groups = append(groups, added)
+	isTaken := func(g resourceGroup) bool { return hasKMSName(&o.source.config, g.Name) }
+	if hasKMSName(&o.source.config, o.ProviderName) || slices.ContainsFunc(o.saved.groups, isTaken) {
+		p.add("provider-name", "conflicts with a KMS provider in the --migrate-from file", "use a different name")
 	}
-	for _, provider := range o.source.config.Providers() {
-		if provider.IsKMS() && slices.ContainsFunc(groups, func(g resourceGroup) bool { return g.Name == provider.Name }) {
-			p.add("provider-name", "conflicts with a KMS provider in the --migrate-from file", "use a different name")
-		}
+	return true
+}
+
+// oldKeysEntry is the entry of --remove that drops the --migrate-from file.
+const oldKeysEntry = "migrate-from"
+
+// withoutOldKeys returns o without the --migrate-from file. given holds the options before the saved
+// ones were added.
+func (o Options) withoutOldKeys(given Options) (Options, error) {
+	switch {
+	case given.MigrateFrom != "":
+		return o, newFlagError("remove", "contains "+oldKeysEntry+", but that flag is also set", "omit --migrate-from")
+	case o.MigrateFrom != "" && o.saved.ungroupedResources != nil:
+		return o, newFlagError("remove", "contains "+oldKeysEntry+", but "+settingsFile+" does not record the file's resources yet",
+			"run init once without --remove")
 	}
-	if encrypted == 0 {
-		p.add("migrate-from", "refers to a file that does not enable encryption",
-			"omit the flag and replace that file with the generated ones")
+	o.MigrateFrom, o.dropsOldKeys = "", true
+	return o, nil
+}
+
+// checkSavedSource rejects a run that would replace or omit the saved keys without a request.
+func (c *cluster) checkSavedSource(dir *directory) error {
+	const differs = "the saved " + migrateFromFile + ", whose keys older etcd backups may need"
+	switch {
+	case !dir.has(migrateFromFile) || c.dropsOldKeys || slices.Equal(dir.files[migrateFromFile], c.source.content):
+		return nil
+	case c.MigrateFrom == "":
+		return newFlagError("migrate-from", "is not set, so the bundles would lack "+differs,
+			"pass that file, or delete it with --remove "+oldKeysEntry)
 	}
-	return groups
+	return newFlagError("migrate-from", "differs from "+differs,
+		"omit the flag; if no node uses the bundles yet, move the saved file away and run init again")
 }

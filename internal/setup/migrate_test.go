@@ -73,10 +73,10 @@ func TestMigrateRejectsInvalidFiles(t *testing.T) {
 		"two spellings of a resource": {"migrate-from", group("a", key) + group("a.", v1)},
 		"no providers":                {"migrate-from", group("a", "")},
 		"no resources":                {"migrate-from", ""},
-		"identity only":               {"migrate-from", group("secrets", "{identity: {}}")},
-		"identity first":              {"migrate-from", group("secrets", "{identity: {}}, "+key)},
+		"misspelled resource":         {"migrate-from", group("secrets, cm", key)},
+		"rolled back":                 {"migrate-from", group("secrets", "{identity: {}}, "+thisProvider)},
 		"already migrated":            {"migrate-from", group("a", key+", "+thisProvider)},
-		"provider name conflict":      {"provider-name", group("a", strings.Replace(v1, "Canary", exampleOptions().ProviderName, 1))},
+		"provider name conflict":      {"provider-name", group("secrets", strings.Replace(v1, "Canary", exampleOptions().ProviderName, 1))},
 		"resource in two groups":      {"migrate-from", group("a, b", key) + group("b", v1)},
 		"KMS v1 in two groups":        {"migrate-from", group("a", v1) + group("b", v1)},
 	} {
@@ -93,13 +93,8 @@ func TestMigrateRejectsInvalidFiles(t *testing.T) {
 		}
 	}
 	o := exampleOptions()
-	o.MigrateFrom, o.Resources = "/Canary", []string{"configmaps"}
-	byFlag := requireFlagProblems(t, o)
-	if len(byFlag) != 2 {
-		t.Errorf("got %v, want problems with --migrate-from and --resources", byFlag)
-	}
-	goldentest.CheckEntry(t, "missing file", byFlag["migrate-from"].String())
-	goldentest.CheckEntry(t, "combined with --resources", byFlag["resources"].String())
+	o.MigrateFrom = "/Canary"
+	goldentest.CheckEntry(t, "missing file", requireFlagProblems(t, o)["migrate-from"].String())
 }
 
 // forNextKey returns options that migrate from the given instance of this provider.

@@ -49,7 +49,7 @@ type Options struct {
 	ProviderName, ClusterID, TransitMountID, KeyLineage string
 
 	SocketGroup                   string
-	Resources                     []string
+	Resources, StagedResources    []string
 	MigrateFrom                   string
 	ReportSocket                  bool
 	MetricsAddress, HealthAddress string
@@ -85,6 +85,10 @@ type Options struct {
 	recovery *recoverySource
 	// unbindsRole is true if BoundCIDRs contained provision.AnyAddress. withRemovals sets it.
 	unbindsRole bool
+	// removedResources and dropsOldKeys hold the entries of Remove that do not concern the role.
+	// withRemovals moves them here.
+	removedResources []string
+	dropsOldKeys     bool
 	// savedEntries holds the nodes and addresses that come from an earlier run, and not from this run's
 	// flags. withSavedOptions sets it.
 	savedEntries []string
@@ -244,8 +248,8 @@ func (o *Options) Flags() []Option {
 			Help: "Deployment type: systemd or static-pod (both for kubeadm), k3s, rke2 or talos"},
 		{Name: "image", Value: &o.Image, requiredIf: withPod, Example: "registry.example.net/bao-kms-provider:v1.0.0",
 			Help: "Image whose entry point is bao-kms-provider, with a tag or digest"},
-		{Name: "resources", Value: &o.Resources, immutable: true,
-			Help: "Resources that the API server encrypts"},
+		{Name: "resources", Value: &o.Resources,
+			Help: "Resources to encrypt, in addition to those of earlier runs and of --migrate-from"},
 		{Name: "migrate-from", Value: &o.MigrateFrom, savedAs: migrateFromFile,
 			Help: "Path of the existing EncryptionConfiguration, whose providers (including this one) are kept for decryption"},
 		{Name: "auth-method", Value: &o.AuthMethod, field: "auth.method",
@@ -262,7 +266,7 @@ func (o *Options) Flags() []Option {
 		{Name: "new-cluster", Value: &o.NewCluster, onlyIf: withTalos,
 			Help: "Confirm that the Talos cluster has no data yet, so that its own encryption key can be removed"},
 		{Name: "remove", Value: &o.Remove, perRun: true,
-			Help: "Nodes, certificate names or addresses that may no longer log in, or " + provision.OtherCAs + " for the role's other CAs"},
+			Help: "Nodes, certificate names, addresses or resources to remove; also " + provision.OtherCAs + ", or " + oldKeysEntry + " for its keys"},
 		{Name: "dry-run", Value: &o.DryRun, perRun: true,
 			Help: "Print the commands that configure OpenBao instead of changing it; needs no token"},
 		{Name: "use-existing-key", Value: &o.UseExistingKey, perRun: true,
@@ -309,6 +313,7 @@ func (o *Options) settings() []Option {
 		{Name: "cert-days", Value: &o.CertDays, onlyIf: withCert},
 		{Name: "secret-id-file", Value: &o.SecretIDFile, onlyIf: withAppRole, field: "auth.approle.secretIdFile"},
 
+		{Name: "staged-resources", Value: &o.StagedResources},
 		{Name: "socket-group", Value: &o.SocketGroup, field: "server.socketGroup"},
 		{Name: "serve-report", Value: &o.ReportSocket, field: "server.reportSocketPath"},
 		{Name: "metrics-address", Value: &o.MetricsAddress, field: "server.metricsAddress"},
@@ -376,7 +381,7 @@ func (o Options) withDerivedDefaults() Options {
 func (o *Options) addresses() config.StringList { return strings.Split(o.Address, ",") }
 
 // instanceName returns the default name of the provider, its key and the output directory. A plain
-// number would conflict with the names that migrateResourceGroups gives to additional groups.
+// number would conflict with the provider's names in additional resource groups.
 func (o *Options) instanceName() string {
 	if o.isKeyMigration() {
 		return o.Name + "-key" + strconv.Itoa(int(o.instance))

@@ -44,8 +44,13 @@ func newFileError(path, text, fix string) error {
 	return &FlagError{[]config.Problem{{Field: path, Text: text, Fix: fix}}}
 }
 
+func (p flagProblems) has(flag string) bool {
+	_, ok := p[flag]
+	return ok
+}
+
 func (p flagProblems) add(flag, text, fix string) {
-	if _, known := p[flag]; !known {
+	if !p.has(flag) {
 		p[flag] = newFlagProblem(flag, text, fix)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"path"
+	"regexp"
 	"slices"
 
 	"github.com/baokms/baokms/internal/bundle"
@@ -18,13 +19,18 @@ var recoveryFiles = []string{settingsFile, migrateFromFile, talosConfigFile}
 
 // recoveryName returns the name in a bundle of one of the recoveryFiles. It differs from the original
 // name, because users extract bundles in the output directory.
-func recoveryName(name string) string { return "recovery-" + path.Base(name) }
+func recoveryName(name string) string {
+	if name == migrateFromFile {
+		return bundle.MigrateFromFile
+	}
+	return "recovery-" + path.Base(name)
+}
 
 // addRecoveryFiles adds the recoveryFiles that the bundle was generated from. Who may log in is left
 // to the live role, because an old bundle must not undo a revocation. A new node then also leaves
 // the other nodes' bundles unchanged.
 func (c *cluster) addRecoveryFiles(b *bundle.Bundle) error {
-	settings := slices.DeleteFunc(c.savedSettings(c.config), func(s setting) bool { return s.key == "nodes" || s.key == "bound-cidrs" })
+	settings := slices.DeleteFunc(c.savedSettings(), func(s setting) bool { return s.key == "nodes" || s.key == "bound-cidrs" })
 	text, err := marshalSettings(nil, settings)
 	contents := map[string][]byte{settingsFile: text, migrateFromFile: c.source.content, talosConfigFile: c.talos.excerpt}
 	for _, name := range recoveryFiles {
@@ -104,8 +110,7 @@ func (s *recoverySource) restoreFiles(dir *directory) error {
 	return nil
 }
 
-// checkRecovered verifies that the recovered bundles will fit the nodes. Installers recognize a
-// node's stage by the checksum of its EncryptionConfiguration.
+// checkRecovered verifies that the recovered bundles will fit the nodes' data.
 func (c *cluster) checkRecovered() error {
 	source := c.recovery.bundle
 	isRecorded := c.saved.settings.recorded.Name != ""
@@ -123,11 +128,18 @@ func (c *cluster) checkRecovered() error {
 	if err != nil {
 		return err
 	}
-	for _, f := range source.FilesWithRole(bundle.RoleEncryption) {
-		if other := rebuilt.File(f.Name); other == nil || !bytes.Equal(other.Content, f.Content) || rebuilt.Platform != source.Platform {
-			return newRecoveryError("has another platform or EncryptionConfiguration than the directory and the flags",
-				"use the cluster's latest bundle and omit the other flags, or use another --dir")
-		}
+	// checkSavedSource covers a rebuilt bundle without the old keys.
+	hasOtherKeys := rebuilt.MigrateFromSHA256 != "" && rebuilt.MigrateFromSHA256 != source.MigrateFromSHA256
+	if hasOtherKeys || rebuilt.Platform != source.Platform || readFinalConfig(rebuilt) != readFinalConfig(source) {
+		return newRecoveryError("has another platform or EncryptionConfiguration than the directory and the flags",
+			"use the cluster's latest bundle and omit the other flags, or use another --dir")
 	}
 	return nil
+}
+
+var commentLine = regexp.MustCompile(`(?m)^ *#.*\n`)
+
+// readFinalConfig returns bundle.FinalFile without its comments, which differ between releases.
+func readFinalConfig(b *bundle.Bundle) string {
+	return commentLine.ReplaceAllString(string(b.File(bundle.FinalFile).Content), "")
 }

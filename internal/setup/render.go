@@ -58,10 +58,11 @@ type templateData struct {
 	Fingerprint string
 	// SocketDirGroup is the socket group as written in tmpfiles.d.
 	SocketDirGroup string
-	// Groups lists the resource groups, and Step selects the EncryptionConfiguration to render:
-	// "prepare", "" or "final".
-	Groups []resourceGroup
-	Step   string
+	// Stage is the number of the EncryptionConfiguration to render, from 1 to 3, and Rules is its content.
+	Stage int
+	Rules []encryptionRule
+	// IsRemoval is true if the final EncryptionConfiguration omits a staged resource.
+	IsRemoval bool
 	// Probe is the address for the readiness probe, or nil if there is no fixed address.
 	Probe *address
 	// ReadDirs are the directories that the static pod reads from.

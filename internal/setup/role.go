@@ -21,9 +21,34 @@ func (o *Options) commonNames() []string {
 	return nil
 }
 
-// withRemovals returns o without the nodes, names and addresses of --remove, so that no later run
-// adds them to the role again. given holds the options before the saved ones were added.
-func (o Options) withRemovals(given Options) (Options, error) {
+// withRemovals returns o without the entries of --remove, so that no later run adds them again. Only the
+// role's entries remain in Remove. given holds the options before the saved ones were added.
+func (o Options) withRemovals(given Options) (_ Options, err error) {
+	entries := o.Remove
+	o.Remove = nil
+	for _, entry := range entries {
+		switch {
+		// A listed node or name takes precedence, so that nothing can prevent its revocation.
+		case slices.Contains(o.Nodes, entry), slices.Contains(o.commonNames(), entry):
+			o.Remove = append(o.Remove, entry)
+		case entry == oldKeysEntry:
+			o, err = o.withoutOldKeys(given)
+		case o.isResource(entry):
+			o.removedResources = append(o.removedResources, entry)
+		default:
+			o.Remove = append(o.Remove, entry)
+		}
+		if err != nil {
+			return o, err
+		}
+	}
+	if o, err = o.withoutRemovedResources(given); err != nil {
+		return o, err
+	}
+	return o.withoutRoleEntries(given)
+}
+
+func (o Options) withoutRoleEntries(given Options) (Options, error) {
 	isRemoved := func(entry string) bool { return containsEntry(o.Remove, entry) }
 	if slices.ContainsFunc(slices.Concat(given.Nodes, given.BoundCIDRs), isRemoved) {
 		return o, newFlagError("remove", "contains an entry that --nodes or --bound-cidrs adds", "pass each entry to only one flag")
@@ -70,7 +95,7 @@ func (p flagProblems) checkRole(c *config.Config, o *Options) error {
 		}
 	}
 	if slices.Contains(o.Remove, "") {
-		p.add("remove", "contains an empty entry", "list nodes, names or addresses")
+		p.add("remove", "contains an empty entry", "list nodes, names, addresses or resources")
 	}
 	if slices.Contains(o.Remove, provision.OtherCAs) && c.Auth.Cert == nil {
 		p.add("remove", "contains "+provision.OtherCAs+", which requires --auth-method cert", "remove that entry")

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
+	"strings"
 
 	"github.com/baokms/baokms/internal/provider/config"
 )
@@ -18,7 +19,14 @@ type savedFiles struct {
 	inputs map[string][]byte
 	// labels holds the Option.label of each option whose value came from one of the files.
 	labels map[string]string
+	// groups holds the recorded groups, or nil until the first run has finished. ungroupedResources takes
+	// its place if that run recorded only its --resources.
+	groups             resourceGroups
+	ungroupedResources []string
 }
+
+// hasResources reports whether an earlier run has determined the resources.
+func (s savedFiles) hasResources() bool { return s.groups != nil || s.ungroupedResources != nil }
 
 // openDirectory reads the output directory, and adds its content to the options.
 func (o Options) openDirectory() (_ Options, dir *directory, err error) {
@@ -93,7 +101,7 @@ func (o Options) withSavedOptions(dir *directory) (Options, error) {
 		if !isGiven {
 			f.value().Set(previous.value())
 		}
-		if first, ok := document.recorded.Permanent[f.Name]; ok && first != f.text() {
+		if first, ok := document.recorded.Permanent[f.Name]; ok && f.immutable && first != f.text() {
 			p.add(f.Name, "differs from the first run and cannot change", "use "+first+"; "+startOverFix)
 		}
 	}
@@ -106,9 +114,28 @@ func (o Options) withSavedOptions(dir *directory) (Options, error) {
 				func(entry string) bool { return containsEntry(requested, entry) })
 		}
 		o.Nodes, o.BoundCIDRs = slices.Concat(saved.Nodes, o.Nodes), slices.Concat(saved.BoundCIDRs, o.BoundCIDRs)
+		p.addSavedResources(&o, saved.Resources)
 	}
 	o.Nodes, o.BoundCIDRs = union(o.Nodes), union(o.BoundCIDRs)
 	return o, p.err(o.options())
+}
+
+// addSavedResources adds the resources of earlier runs to o. saved is the value in settingsFile.
+func (p flagProblems) addSavedResources(o *Options, saved []string) {
+	recorded := o.saved.settings.recorded
+	o.saved.groups = recorded.Groups
+	if first, ok := recorded.Permanent["resources"]; ok && recorded.Groups == nil {
+		o.saved.ungroupedResources = strings.Split(first, ",")
+	}
+	if !o.saved.hasResources() {
+		return
+	}
+	o.Resources = slices.Concat(saved, withoutResources(o.Resources, saved...))
+	encrypted := slices.Concat(o.saved.groups.listEncrypted(), o.saved.ungroupedResources)
+	if omitted := withoutResources(encrypted, slices.Concat(saved, o.Remove)...); len(omitted) > 0 {
+		o.saved.labels["resources"] = settingLabel("resources")
+		p.add("resources", "omits "+omitted[0]+", which the bundles encrypt", "restore the entry, or stop encrypting it with --remove")
+	}
 }
 
 const startOverFix = "if no node uses these files yet, delete the output directory and start over"

@@ -37,6 +37,10 @@ type recordedSettings struct {
 	Fingerprint string `yaml:"fingerprint"`
 	// Permanent holds the Option.text of the immutable options that the fingerprint does not cover.
 	Permanent map[string]string `yaml:"permanent"`
+	// Instance and Groups outlive the --migrate-from file, from which the first run derives them.
+	// Instance is omitted for config.FirstInstance.
+	Instance config.Instance `yaml:"instance,omitempty"`
+	Groups   resourceGroups  `yaml:"groups"`
 }
 
 func (d settingsDocument) has(key string) bool {
@@ -68,7 +72,7 @@ func (o *Options) loadSettings(dir *directory) (settingsDocument, error) {
 		switch {
 		case key == recordedKey:
 			r := &document.recorded
-			if value.Decode(r) != nil || r.Name == "" || r.Fingerprint == "" || len(r.Permanent) == 0 {
+			if value.Decode(r) != nil || r.Name == "" || r.Fingerprint == "" || len(r.Permanent) == 0 || !r.Groups.isValid() {
 				problem.Text, problem.Fix = "is damaged", "restore the file from version control or a backup"
 			}
 		case i < 0:
@@ -120,10 +124,13 @@ type setting struct {
 }
 
 // savedSettings returns the content of settingsFile after this run.
-func (o *Options) savedSettings(c *config.Config) (settings []setting) {
-	recorded := recordedSettings{Name: o.Name, Fingerprint: c.Fingerprint(), Permanent: map[string]string{}}
-	for _, f := range o.options() {
-		if f.perRun || f.field != "" || !f.appliesTo(o) {
+func (c *cluster) savedSettings() (settings []setting) {
+	recorded := recordedSettings{Name: c.Name, Fingerprint: c.config.Fingerprint(), Permanent: map[string]string{}, Groups: c.encrypted.groups}
+	if c.isKeyMigration() {
+		recorded.Instance = c.instance
+	}
+	for _, f := range c.options() {
+		if f.perRun || f.field != "" || !f.appliesTo(&c.Options) {
 			continue
 		}
 		if f.immutable {

@@ -34,7 +34,7 @@ type talosAPIServer struct {
 // checkTalos validates the Talos flags and returns the API server settings to preserve.
 func (p flagProblems) checkTalos(o *Options) talosAPIServer {
 	switch {
-	case o.MigrateFrom == "" && !o.NewCluster:
+	case o.MigrateFrom == "" && !o.NewCluster && o.saved.groups == nil: // a later run may have dropped the file
 		p.add("migrate-from", "is required because Talos already encrypts Secrets with its own key",
 			"specify a copy of "+talosEncryptionPath+", or --new-cluster if the cluster has never been bootstrapped")
 	case o.MigrateFrom != "" && o.NewCluster:

@@ -9,7 +9,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/baokms/baokms/internal/apiserver/encryptionconfig"
 	"github.com/baokms/baokms/internal/provider/config"
 )
 
@@ -35,7 +34,7 @@ func (c *cluster) validate(original *Options) (err error) {
 	p.checkNodeSettings(o)
 	c.serverCA = p.readServerCA(o)
 	c.enrollment = p.readEnrollment(o)
-	c.groups = p.buildResourceGroups(o)
+	c.encrypted = p.resolveResources(o)
 	if o.For == Talos {
 		c.talos = p.checkTalos(o)
 	}
@@ -280,36 +279,5 @@ func (p flagProblems) checkImage(v string) {
 		p.add("image", "is not a valid image reference", fix)
 	case !digest && (!tagged || tag == "latest"):
 		p.add("image", "is not pinned to a version", fix)
-	}
-}
-
-// buildResourceGroups returns the resource groups of the generated EncryptionConfigurations and
-// reports values that the API server would reject.
-func (p flagProblems) buildResourceGroups(o *Options) []resourceGroup {
-	if problem := encryptionconfig.CheckKMSName(o.ProviderName); problem != nil {
-		p.add("provider-name", problem.Text, problem.Fix)
-	}
-	if o.MigrateFrom != "" {
-		return p.migrateResourceGroups(o)
-	}
-	p.checkResources(o.Resources)
-	return []resourceGroup{{
-		Resources: o.Resources, Name: o.ProviderName, SocketPath: o.instance.SocketPath(), OtherProviders: "\n      - identity: {}",
-	}}
-}
-
-var resourceSyntax = regexp.MustCompile(`^(\*|[a-z][a-z0-9-]*)(\.[a-z0-9.-]*|\.\*)?$`)
-
-// checkResources reports resource lists that would prevent the API server from starting, and names
-// that it would accept although no resource can have them.
-func (p flagProblems) checkResources(list []string) {
-	for _, name := range list {
-		if !resourceSyntax.MatchString(name) {
-			p.add("resources", "contains an invalid resource name",
-				"use lowercase plural names with the API group, if any: secrets, deployments.apps")
-		}
-	}
-	if problem := encryptionconfig.CheckResources(list); problem != nil {
-		p.add("resources", problem.Text, problem.Fix)
 	}
 }

@@ -2,6 +2,7 @@ package encryptionconfig
 
 import (
 	"slices"
+	"strconv"
 	"strings"
 )
 
@@ -57,4 +58,19 @@ func CheckKMSName(name string) *Error {
 		return &Error{Text: "contains a colon, which the API server rejects", Fix: "remove the colon"}
 	}
 	return nil
+}
+
+// FormatGroupName returns the name of a KMS provider in its nth resource group, starting at 1. The API
+// server rejects a repeated name, but accepts several names for one socket.
+func FormatGroupName(providerName string, n int) string {
+	if n == 1 {
+		return providerName
+	}
+	return providerName + "-" + strconv.Itoa(n)
+}
+
+// IsGroupName reports whether name is a result of FormatGroupName for providerName.
+func IsGroupName(name, providerName string) bool {
+	n, _ := strconv.Atoi(strings.TrimPrefix(name, providerName+"-"))
+	return name == FormatGroupName(providerName, max(n, 1))
 }

@@ -4,9 +4,6 @@
 # Install this file on every control-plane node as
 #   /etc/kubernetes/openbao-kms/encryption-config.yaml
 #
-# WARNING: if kube-apiserver already has --encryption-provider-config, it cannot become ready with
-# this file. Run init again and pass the existing file to --migrate-from.
-#
 # STEP 3 OF 3: the API server reads only data encrypted by this provider. Install this file only
 # after every API server has loaded encryption-config.yaml and all objects have then been rewritten.
 # A new cluster starts with this file.

@@ -21,5 +21,7 @@ recorded:
   permanent:
     for: static-pod
     group-id: "981"
-    resources: secrets,configmaps,*.example.net
     user-id: "980"
+  groups:
+    - name: openbao-kms-workload-a
+      resources: [secrets, configmaps, '*.example.net']

@@ -19,5 +19,7 @@ recorded:
   permanent:
     for: static-pod
     group-id: "10001"
-    resources: secrets
     user-id: "10001"
+  groups:
+    - name: openbao-kms-workload-a
+      resources: [secrets]

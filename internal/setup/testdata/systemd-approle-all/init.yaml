@@ -15,4 +15,6 @@ recorded:
   fingerprint: cfg1.zMpHlC0CCkOLimhlZJ3Aay3jHAS7mwMv4lx7l1RmDBM
   permanent:
     for: systemd
-    resources: secrets,configmaps,*.example.net
+  groups:
+    - name: openbao-kms-workload-a
+      resources: [secrets, configmaps, '*.example.net']

@@ -13,4 +13,6 @@ recorded:
   fingerprint: cfg1.yHwIrx0S9XFM1Wd8NxPPnzOgVwBgTzQ1v0D3nhZhIDg
   permanent:
     for: systemd
-    resources: secrets
+  groups:
+    - name: openbao-kms-workload-a
+      resources: [secrets]

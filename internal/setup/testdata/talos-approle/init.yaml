@@ -17,4 +17,6 @@ recorded:
   fingerprint: cfg1.yHwIrx0S9XFM1Wd8NxPPnzOgVwBgTzQ1v0D3nhZhIDg
   permanent:
     for: talos
-    resources: secrets
+  groups:
+    - name: openbao-kms-workload-a
+      resources: [secrets]
