@@ -46,12 +46,18 @@ The exit code is 4 if a check failed, or else 6 if a check got no answer.`,
 		"EncryptionConfiguration `file` to check against this provider, or - for standard input")
 	metrics := cmd.Flags().String("api-server-metrics-file", "",
 		"`file` with the /metrics output of this node's API server, or - for standard input")
+	startup := cmd.Flags().Bool("startup", false,
+		"only check that a new provider process would work, as before a restart")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if *encryption == "-" && *metrics == "-" {
 			return cli.UsageError("only one of --encryption-config and --api-server-metrics-file can read standard input")
 		}
+		if *startup && *metrics != "" {
+			return cli.UsageError("--startup does not check the API server; omit it or --api-server-metrics-file")
+		}
 		return a.runReport(cmd.Context(), *path, *format, func(ctx context.Context, o doctor.Options) (*output.Report, error) {
 			o.EncryptionConfig, o.APIServerMetrics, o.ManifestDir = *encryption, *metrics, config.ManifestDir
+			o.StartupOnly = *startup
 			return doctor.Doctor(ctx, o), nil
 		})
 	}

@@ -9,13 +9,11 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 
 	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/bundle"
-	"github.com/baokms/baokms/internal/health"
 	"github.com/baokms/baokms/internal/provider/cli/output"
 )
 
@@ -32,20 +30,8 @@ func runCommand(ctx context.Context, name string, args ...string) error {
 	return nil
 }
 
-// findProvider also looks next to this executable, because sudo may omit /usr/local/bin from PATH.
-func findProvider() (string, error) {
-	self, _ := os.Executable()
-	for _, name := range []string{providerProgram, filepath.Join(filepath.Dir(self), providerProgram)} {
-		if path, err := exec.LookPath(name); err == nil {
-			return path, nil
-		}
-	}
-	return "", refuse("%s is not installed on this node; install its package or archive", providerProgram)
-}
-
-// readChecks runs a diagnostic command as the provider's user and returns its checks, except those
-// whose IDs are ignored.
-func (i *installer) readChecks(ctx context.Context, ignored []string, args ...string) ([]report.Check, error) {
+// readChecks runs a diagnostic command as the provider's user and returns its checks.
+func (i *installer) readChecks(ctx context.Context, args ...string) ([]report.Check, error) {
 	cmd := exec.CommandContext(ctx, "runuser", slices.Concat([]string{"-u", providerUser, "--", i.providerPath}, args, []string{"--output=json"})...)
 	// The provider's variables would override the configuration that the service uses.
 	cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "BAO_KMS_") })
@@ -57,7 +43,7 @@ func (i *installer) readChecks(ctx context.Context, ignored []string, args ...st
 		err = cmp.Or(err, errors.New("its output contains no checks"))
 		return nil, fmt.Errorf("running %s as %s: %w\n%s", i.providerPath, providerUser, err, bytes.TrimSpace(stderr.Bytes()))
 	}
-	return slices.DeleteFunc(r.Checks, func(c report.Check) bool { return slices.Contains(ignored, c.ID) }), nil
+	return r.Checks, nil
 }
 
 // refuseFailures returns a refusal that lists a command's failed checks, if there are any.
@@ -79,9 +65,8 @@ func refuseFailures(command string, checks []report.Check) error {
 // answer, such as that of a manifest which the provider's user may not read. A login or a round trip
 // without an answer is a failure.
 func (i *installer) readStartupChecks(ctx context.Context) ([]report.Check, error) {
-	ignored := []string{report.CheckSocketKMS, report.CheckStatusConsistency, report.CheckAPIServerUsage}
-	checks, err := i.readChecks(ctx, ignored, "doctor", "--config", i.spec.File(bundle.ConfigFile).Target)
-	return slices.DeleteFunc(checks, func(c report.Check) bool { return health.IsCheck(c.ID) || c.Result == report.Unknown }), err
+	checks, err := i.readChecks(ctx, "doctor", "--startup", "--config", i.spec.File(bundle.ConfigFile).Target)
+	return slices.DeleteFunc(checks, func(c report.Check) bool { return c.Result == report.Unknown }), err
 }
 
 func (i *installer) runDoctor(ctx context.Context) error {
@@ -91,7 +76,7 @@ func (i *installer) runDoctor(ctx context.Context) error {
 
 // probeProvider encrypts and decrypts through the running provider and OpenBao.
 func (i *installer) probeProvider(ctx context.Context) error {
-	checks, err := i.readChecks(ctx, nil, "probe", "--socket", i.spec.socketPath)
+	checks, err := i.readChecks(ctx, "probe", "--socket", i.spec.socketPath)
 	return cmp.Or(err, refuseFailures("probe", checks))
 }
 

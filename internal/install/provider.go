@@ -17,6 +17,10 @@ import (
 	"github.com/baokms/baokms/internal/bundle"
 )
 
+// updateMarkerPath exists during an update of the provider. It identifies the process that ran before
+// the update, by the creation time of its socket.
+const updateMarkerPath = stateDir + "/provider-update"
+
 // isOutdated reports whether a file must be written. A file that the bundle has not changed keeps
 // its local edits, such as a renewed credential.
 func isOutdated(f bundle.File, saved *bundle.Bundle) bool {
@@ -46,10 +50,10 @@ func (i *installer) installProvider(ctx context.Context) error {
 		targets = append(targets, f.Target)
 	}
 	// An interrupted update may have left files that were never checked.
-	if err := i.restoreProvider(ctx, targets); err != nil {
+	if err := i.restoreProviderFiles(ctx, targets); err != nil {
 		return err
 	}
-	if err := i.spec.checkInstalledSocket(); err != nil {
+	if err := cmp.Or(i.spec.checkInstalledSocket(), i.checkProviderLocation()); err != nil {
 		return err
 	}
 	archive, err := i.spec.Marshal()
@@ -58,7 +62,8 @@ func (i *installer) installProvider(ctx context.Context) error {
 	}
 	record := bundle.File{Target: savedBundlePath, Mode: 0o600, Content: archive}
 	system, files := i.findOutdatedFiles(bundle.RoleSystem), i.findOutdatedFiles(bundle.RoleProvider)
-	isCurrent := isInstalled(record) && len(system)+len(files) == 0 && exists(i.spec.serviceFile().Target)
+	isCurrent := isInstalled(record) && len(system)+len(files) == 0 && exists(i.spec.serviceFile().Target) &&
+		!exists(updateMarkerPath) && !i.usesOtherBinary(ctx)
 	if isCurrent && (!i.canStartProvider() || i.isProviderListening(ctx)) {
 		return nil
 	}
@@ -72,7 +77,7 @@ func (i *installer) installProvider(ctx context.Context) error {
 		return i.noteRevokedKey(errors.Join(err, i.restoreProvider(ctx, targets)), files)
 	}
 	return i.applyChange("Save the bundle in "+stateDir, func() error {
-		return errors.Join(discardBackups(targets...), writeFile(record))
+		return errors.Join(discardBackups(targets...), writeFile(record), removeFile(updateMarkerPath))
 	})
 }
 
@@ -124,8 +129,66 @@ func (s *spec) readInstalledSockets() sockets {
 	return installed.Server
 }
 
-// restoreProvider restores the replaced files. systemd or the kubelet restarts a failed provider.
+// markUpdate records the running process before any file changes. The marker of an interrupted update
+// takes precedence.
+func (i *installer) markUpdate() error {
+	if i.DryRun || exists(updateMarkerPath) {
+		return nil
+	}
+	return writeFile(bundle.File{Target: updateMarkerPath, Mode: 0o600, Content: i.identifyProcess()})
+}
+
+func (i *installer) identifyProcess() []byte {
+	return []byte(i.readSocketTime().UTC().Format(time.RFC3339Nano))
+}
+
+// hasRestartedDuringUpdate reports whether the process from before an unfinished update has ended. Its
+// successor may have loaded the update's configuration, which it keeps when the files are restored.
+func (i *installer) hasRestartedDuringUpdate(ctx context.Context) bool {
+	before, err := os.ReadFile(updateMarkerPath)
+	return err == nil && (!bytes.Equal(before, i.identifyProcess()) || !i.isProviderListening(ctx))
+}
+
+// restoreProvider undoes a failed update, even if the run was interrupted. It does not wait for the
+// provider, whose previous files may be the reason for the update.
 func (i *installer) restoreProvider(ctx context.Context, targets []string) error {
+	ctx = context.WithoutCancel(ctx)
+	if err := i.restoreProviderFiles(ctx, targets); err != nil || i.DryRun {
+		return err
+	}
+	if i.hasRestartedDuringUpdate(ctx) && i.canStartProvider() && exists(i.spec.serviceFile().Target) {
+		i.Log("Restart " + i.spec.Service + " with its previous files")
+		if err := i.requestRestart(ctx); err != nil {
+			return fmt.Errorf("restarting the provider with its previous files: %w; run the command again", err)
+		}
+	}
+	return removeFile(updateMarkerPath)
+}
+
+// requestRestart restarts the provider with the installed unit or manifest. A stopped service stays stopped.
+func (i *installer) requestRestart(ctx context.Context) (err error) {
+	if i.spec.Platform == bundle.Systemd {
+		return runCommand(ctx, "systemctl", "try-restart", i.spec.Service)
+	}
+	file := i.spec.serviceFile()
+	if file.Content, err = os.ReadFile(file.Target); err != nil {
+		return err
+	}
+	if file.Content, err = annotateRestart(file.Content); err != nil {
+		return err
+	}
+	return writeFile(file)
+}
+
+// annotateRestart changes a static pod's manifest so that the kubelet restarts the pod. Removing the
+// manifest would also restart it, but an interruption would leave it stopped.
+func annotateRestart(manifest []byte) ([]byte, error) {
+	return editYAML(manifest, func(pod object) error {
+		return unstructured.SetNestedField(pod, time.Now().Format(time.RFC3339Nano), "metadata", "annotations", "kms.baokms.io/restarted-at")
+	})
+}
+
+func (i *installer) restoreProviderFiles(ctx context.Context, targets []string) error {
 	hasNewUnit := i.spec.Platform == bundle.Systemd && exists(backupPath(i.spec.serviceFile().Target))
 	if i.DryRun {
 		return nil
@@ -157,6 +220,9 @@ func (i *installer) configureAndStartProvider(ctx context.Context, files []bundl
 				"install it with mode 0640 and group %s, and run the command again", path, providerUser)
 		}
 	}
+	if err := i.markUpdate(); err != nil {
+		return err
+	}
 	for _, f := range files {
 		if err := i.installFile(f, writeWithBackup); err != nil {
 			return err
@@ -165,7 +231,8 @@ func (i *installer) configureAndStartProvider(ctx context.Context, files []bundl
 	if err := i.applyChange("Check the configuration and OpenBao", func() error { return i.runDoctor(ctx) }); err != nil {
 		return err
 	}
-	needsRestart := len(files) > 0 || isOutdated(i.spec.serviceFile(), i.saved)
+	needsRestart := len(files) > 0 || isOutdated(i.spec.serviceFile(), i.saved) ||
+		i.hasRestartedDuringUpdate(ctx) || i.usesOtherBinary(ctx)
 	if !i.isProviderListening(ctx) {
 		return i.applyChange("Start "+i.spec.Service, func() error { return i.startProvider(ctx, false) })
 	}
@@ -188,10 +255,8 @@ func (i *installer) startProvider(ctx context.Context, restart bool) error {
 	hint := "check that the image is available on this node, and read the pod's log with crictl"
 	if i.spec.Platform == bundle.Systemd {
 		hint = "see 'journalctl -u " + i.spec.Service + "'"
-		for _, args := range [][]string{{"daemon-reload"}, {"enable", i.spec.Service}, {"restart", i.spec.Service}} {
-			if err := runCommand(ctx, "systemctl", args...); err != nil {
-				return err
-			}
+		if err := i.restartService(ctx); err != nil {
+			return err
 		}
 	}
 	err := i.waitFor(ctx, func() error {
@@ -206,6 +271,20 @@ func (i *installer) startProvider(ctx context.Context, restart bool) error {
 	return nil
 }
 
+func (i *installer) restartService(ctx context.Context) error {
+	if err := runCommand(ctx, "systemctl", "daemon-reload"); err != nil {
+		return err
+	}
+	if program := i.readServiceProgram(ctx); program != "" && !hasSameContent(resolveProgram(program), i.providerPath) {
+		return refuse("%s runs %s instead of %s, which was checked; remove that ExecStart setting, which 'systemctl cat %[1]s' shows",
+			i.spec.Service, program, i.providerPath)
+	}
+	if err := runCommand(ctx, "systemctl", "enable", i.spec.Service); err != nil {
+		return err
+	}
+	return runCommand(ctx, "systemctl", "restart", i.spec.Service)
+}
+
 func (i *installer) writeServiceFile(restart bool) (err error) {
 	file := i.spec.serviceFile()
 	if !isOutdated(file, i.saved) {
@@ -213,11 +292,10 @@ func (i *installer) writeServiceFile(restart bool) (err error) {
 			return err
 		}
 	}
-	// Removing the manifest would also restart the pod, but an interruption would leave it stopped.
-	if restart && i.spec.Platform == bundle.StaticPod {
-		file.Content, err = editYAML(file.Content, func(pod object) error {
-			return unstructured.SetNestedField(pod, time.Now().Format(time.RFC3339Nano), "metadata", "annotations", "kms.baokms.io/restarted-at")
-		})
+	if i.spec.Platform == bundle.Systemd {
+		file.Content = replaceMissingProgram(file.Content, i.providerPath, func(program string) bool { return resolveProgram(program) != "" })
+	} else if restart {
+		file.Content, err = annotateRestart(file.Content)
 	}
 	if err != nil || isInstalled(file) {
 		return err

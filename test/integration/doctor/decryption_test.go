@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"testing"
@@ -9,6 +10,8 @@ import (
 	kmsapi "k8s.io/kms/apis/v2"
 
 	"github.com/baokms/baokms/api/report"
+	"github.com/baokms/baokms/internal/provider/cli/doctor"
+	"github.com/baokms/baokms/internal/provider/cli/output"
 	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/internal/testutil/poll"
 	"github.com/baokms/baokms/test/framework/kmstest"
@@ -46,6 +49,7 @@ func TestAdviceRepairsRefusedDecryption(t *testing.T) {
 		assertCheck(t, r, "provider.decryption", report.Fail, "version_blocked", "version 1", "min_decryption_version=1")
 		assertFindings(t, r, "provider.decryption")
 		must.Succeed(t, node.provider.Ready(t.Context()))
+		assertFindings(t, runCommand(t, node, runStartupChecks)) // the fault does not prevent a restart
 	}
 
 	setMinimum(1)
@@ -109,4 +113,9 @@ func assertReadable(t *testing.T, node *testNode, stored *kmsapi.DecryptRequest)
 	if err != nil || string(response.Plaintext) != "a seed" {
 		t.Errorf("Decrypt() = %q, %v, want the seed", response.GetPlaintext(), err)
 	}
+}
+
+func runStartupChecks(ctx context.Context, o doctor.Options) *output.Report {
+	o.StartupOnly = true
+	return doctor.Doctor(ctx, o)
 }

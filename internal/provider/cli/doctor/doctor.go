@@ -15,6 +15,7 @@ package doctor
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/baokms/baokms/api/report"
@@ -37,9 +38,19 @@ func Doctor(ctx context.Context, o Options) *output.Report {
 	e := newCheckEnv(o)
 	defer e.close()
 	e.requireProvider = true
-	r := &output.Report{Checks: runChecks(ctx, e, checkTable, allChecks)}
+	ids := allChecks
+	if o.StartupOnly {
+		ids = slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return !isStartupCheck(id) })
+	}
+	r := &output.Report{Checks: runChecks(ctx, e, checkTable, ids)}
 	r.GeneratedAt, r.Provider = report.NewTime(e.now()), e.providerInfo()
 	return r.Finalize(output.KindDoctor)
+}
+
+// isStartupCheck is false for the checks of the running provider, the API server and the stored data.
+// A restart does not depend on them, and may be meant to repair them.
+func isStartupCheck(id string) bool {
+	return !health.IsCheck(id) && !slices.Contains([]string{socketKMS, statusConsistency, apiServerUsage}, id)
 }
 
 // Options specifies the inputs of the checks.
@@ -57,6 +68,8 @@ type Options struct {
 	// ManifestDir is the static pod directory. If it has no manifest for the configured instance,
 	// Doctor assumes that the provider runs as a service.
 	ManifestDir string
+	// StartupOnly limits Doctor to the checks that show whether a new provider process would work.
+	StartupOnly bool
 	// Build is the version information of this binary.
 	Build version.Info
 }

@@ -210,7 +210,8 @@ func (c *cluster) readGuide(page string, markers ...string) string {
 	c.t.Helper()
 	code := doctest.Code(c.t, c.workstation.ReadDoc(c.t, page), markers...)
 	if len(c.hosts) == 1 {
-		code = regexp.MustCompile(`(?m)^.*cp-[23].*\n`).ReplaceAllString(strings.ReplaceAll(code, ",cp-2,cp-3", ""), "")
+		code = strings.NewReplacer(",cp-2,cp-3", "", " cp-2 cp-3", "").Replace(code)
+		code = regexp.MustCompile(`(?m)^.*cp-[23].*\n`).ReplaceAllString(code, "")
 	}
 	return strings.ReplaceAll(code, "linux-amd64", "linux-"+runtime.GOARCH)
 }
