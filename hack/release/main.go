@@ -120,7 +120,7 @@ func (r release) writeBinaryArtifacts(name string, p platform) error {
 	if err := r.writeInstallTree(tree, name, p); err != nil {
 		return err
 	}
-	content, err := r.tarDirectory("usr/local", tree)
+	content, err := r.tarDirectory("", tree)
 	if err != nil {
 		return err
 	}
@@ -134,8 +134,8 @@ func (r release) writeBinaryArtifacts(name string, p platform) error {
 	if err := writeFile(r.artifactPath(name, p, "cdx.json"), sbom, 0o644); err != nil {
 		return err
 	}
-	if name == "bao-kms-provider" && p.os == "linux" {
-		return r.writePackages(tree, p.arch)
+	if p.os == "linux" {
+		return r.writePackages(name, tree, p.arch)
 	}
 	return nil
 }

@@ -12,10 +12,10 @@ import (
 	_ "github.com/goreleaser/nfpm/v2/rpm"
 )
 
-// writePackages writes the provider's deb and rpm packages from tree and the files in deploy/.
-func (r release) writePackages(tree, arch string) error {
+// writePackages writes a binary's deb and rpm packages from tree, as the file NAME.yaml describes.
+func (r release) writePackages(name, tree, arch string) error {
 	variables := map[string]string{"VERSION": r.version, "ARCH": arch, "TREE": tree}
-	config, err := nfpm.ParseFileWithEnvMapping("package.yaml", func(name string) string { return variables[name] })
+	config, err := nfpm.ParseFileWithEnvMapping(name+".yaml", func(key string) string { return variables[key] })
 	if err != nil {
 		return err
 	}
@@ -44,7 +44,9 @@ func (r release) writePackages(tree, arch string) error {
 		if err := packager.Package(info, &content); err != nil {
 			return fmt.Errorf("%s: %w", format, err)
 		}
-		if err := writeFile(filepath.Join(r.outputDir, packager.ConventionalFileName(info)), content.Bytes(), 0o644); err != nil {
+		// GitHub renames a file with the "~" of a pre-release, which then no longer matches SHA256SUMS.
+		fileName := strings.ReplaceAll(packager.ConventionalFileName(info), "~", "-")
+		if err := writeFile(filepath.Join(r.outputDir, fileName), content.Bytes(), 0o644); err != nil {
 			return err
 		}
 	}

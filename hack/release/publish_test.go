@@ -88,10 +88,17 @@ func TestPublish(t *testing.T) {
 	t.Run("archives and packages match their platform", func(t *testing.T) {
 		dir := t.TempDir()
 		sh.run(t, "cat *-darwin-arm64.tar.gz | tar -xzi -C "+dir)
-		assertBuiltFor(t, filepath.Join(dir, "usr/local/bin/bao-kms-provider"), macOS)
-		assertBuiltFor(t, filepath.Join(dir, "usr/local/bin/kubectl-baokms"), macOS)
-		sh.run(t, "dpkg-deb --extract *_arm64.deb "+dir)
+		assertBuiltFor(t, filepath.Join(dir, "bin/bao-kms-provider"), macOS)
+		assertBuiltFor(t, filepath.Join(dir, "bin/kubectl-baokms"), macOS)
+		sh.run(t, "for package in *_arm64.deb; do dpkg-deb --extract $package "+dir+"; done")
 		assertBuiltFor(t, filepath.Join(dir, "usr/bin/bao-kms-provider"), linux[1])
+		assertBuiltFor(t, filepath.Join(dir, "usr/bin/kubectl-baokms"), linux[1])
+	})
+	t.Run("GitHub keeps the file names of a pre-release", func(t *testing.T) {
+		sh.run(t, "ls bao-kms-{provider,manager}{_1.0.0-rc.1_amd64.deb,-1.0.0-rc.1-1.x86_64.rpm}")
+		if names := sh.run(t, "ls"); regexp.MustCompile(`[^\w.\n-]`).MatchString(names) {
+			t.Errorf("a name contains a character that GitHub replaces:\n%s", names)
+		}
 	})
 	t.Run("pushes nothing with the wrong key or a modified file", func(t *testing.T) {
 		sh.assertFails(t, "publish.sh . ~/other-key.pem", "not signed with this key")

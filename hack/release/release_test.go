@@ -2,7 +2,6 @@ package main
 
 import (
 	"encoding/json"
-	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -57,7 +56,7 @@ func TestRelease(t *testing.T) {
 				t.Fatalf("listing the archive of %s: %v\n%s", name, err, listing)
 			}
 			for _, page := range []string{name, name + "-" + subcommand} {
-				if want := "usr/local/share/man/man1/" + page + ".1.gz"; !slices.Contains(strings.Fields(string(listing)), want) {
+				if want := "share/man/man1/" + page + ".1.gz"; !slices.Contains(strings.Fields(string(listing)), want) {
 					t.Errorf("archive does not contain %s:\n%s", want, listing)
 				}
 			}
@@ -73,7 +72,6 @@ func TestRelease(t *testing.T) {
 			t.Errorf("schema does not describe configVersion (decoding error: %v)", err)
 		}
 	})
-	// This subtest must run last because it corrupts the release.
 	t.Run("documented verification detects tampering", func(t *testing.T) { testVerification(t, r) })
 }
 
@@ -85,63 +83,57 @@ func TestDebianPackageLifecycleAsRoot(t *testing.T) {
 	first := buildRelease(t, "v1.0.0", "")
 	next := first
 	next.version, next.outputDir = "v1.1.0-rc.1", t.TempDir()
-	if err := next.writeBinaryArtifacts("bao-kms-provider", hostPlatform); err != nil {
-		t.Fatal(err)
+	for _, binary := range binaries {
+		if err := next.writeBinaryArtifacts(binary.name, hostPlatform); err != nil {
+			t.Fatal(err)
+		}
 	}
 	script, err := filepath.Abs("testdata/debian.sh")
 	if err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.Command("unshare", "--mount", "--pid", "--fork", script, findDebPackage(t, first), findDebPackage(t, next))
+	cmd := exec.Command("unshare", "--mount", "--pid", "--fork", script, first.outputDir, next.outputDir)
 	cmd.Dir = t.TempDir()
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Errorf("%s failed: %v\n%s", script, err, out)
 	}
 }
 
-func findDebPackage(t *testing.T, r release) string {
-	t.Helper()
-	found, err := filepath.Glob(filepath.Join(r.outputDir, "*.deb"))
-	if err != nil || len(found) != 1 {
-		t.Fatalf("found packages %q (error %v), want exactly one", found, err)
-	}
-	return found[0]
-}
-
-// testVerification runs the commands from docs/release.md against the intact release, a modified
-// package, and checksums that were forged to match that package.
+// testVerification runs the commands from docs/release.md and the quick start on copies of the
+// release, most of which are modified.
 func testVerification(t *testing.T, r release) {
-	page, err := os.ReadFile(filepath.Join(repoRoot, "docs/release.md"))
-	if err != nil {
-		t.Fatal(err)
+	documented := func(page string, markers ...string) string {
+		content, err := os.ReadFile(filepath.Join(repoRoot, "docs", page))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return doctest.Code(t, string(content), markers...)
 	}
-	runScript := func(script string) (string, error) {
-		cmd := exec.Command("sh", "-ec", script)
-		cmd.Dir = r.outputDir
+	sums, signature := documented("release.md", "verify-checksums"), documented("release.md", "verify-signature")
+	quickStart := "cd ..\n" + documented("quick-start.md", "verify-checksums")
+	const (
+		// modify replaces the file, because each copy consists of hard links.
+		modify = `modify() { echo x | cat "$1" - > modified; mv modified "$1"; }` + "\n"
+		// unlisted leaves intact files beside one whose name is not in SHA256SUMS.
+		unlisted = "echo other > bao-kms-provider-v9.0.0-linux-amd64.tar.gz\n"
+		forged   = "modify bao-kms-provider_*.deb; rm SHA256SUMS; sha256sum b* c* i* > SHA256SUMS\n"
+	)
+	for _, c := range []struct{ name, script, wantError string }{
+		{"intact release", sums + signature + quickStart, ""},
+		{"partial download", "rm *.rpm *-image.tar install.yaml\n" + sums + quickStart, ""},
+		{"modified package", "modify bao-kms-manager_*.deb\n" + sums, ".deb: FAILED"},
+		{"unlisted file", unlisted + sums, "no properly formatted"},
+		{"quick start with a modified archive", "modify bao-kms-provider-*.tar.gz\n" + quickStart, ".tar.gz: FAILED"},
+		{"quick start with an unlisted archive", unlisted + quickStart, "no properly formatted"},
+		{"quick start without checksums", "rm SHA256SUMS\n" + quickStart, "SHA256SUMS"},
+		{"forged checksums", forged + sums + signature, "Verification failure"},
+	} {
+		cmd := exec.Command("sh", "-ec", `cp -al "$0" dist; cd dist`+"\n"+modify+c.script, r.outputDir)
+		cmd.Dir = t.TempDir()
 		out, err := cmd.CombinedOutput()
-		return string(out), err
-	}
-	sums := doctest.Code(t, string(page), "verify-checksums")
-	signature := doctest.Code(t, string(page), "verify-signature")
-	if out, err := runScript(sums + signature); err != nil {
-		t.Errorf("verification of an intact release failed: %v\n%s", err, out)
-	}
-	debFile, err := os.OpenFile(findDebPackage(t, r), os.O_APPEND|os.O_WRONLY, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, err = debFile.WriteString("x")
-	if err := errors.Join(err, debFile.Close()); err != nil {
-		t.Fatal(err)
-	}
-	if out, err := runScript(sums); err == nil || !strings.Contains(out, ".deb: FAILED") {
-		t.Errorf("checksum verification did not reject a modified package: %v\n%s", err, out)
-	}
-	if out, err := runScript("sha256sum *.deb > SHA256SUMS\n" + sums); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
-	if out, err := runScript(signature); err == nil || !strings.Contains(out, "Verification failure") {
-		t.Errorf("signature verification did not reject forged checksums: %v\n%s", err, out)
+		if (err != nil) != (c.wantError != "") || !strings.Contains(string(out), c.wantError) {
+			t.Errorf("%s: error %v, want %q:\n%s", c.name, err, c.wantError, out)
+		}
 	}
 }
 

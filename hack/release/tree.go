@@ -61,7 +61,7 @@ func writeManPages(dir, binaryName string) error {
 }
 
 // writeInstallTree writes a binary, its man pages, shell completions and licenses to dir, in the
-// layout of /usr or /usr/local.
+// layout of a prefix such as /usr.
 func (r release) writeInstallTree(dir, binaryName string, p platform) error {
 	source := filepath.Join(p.binDir, binaryName)
 	binary, err := os.ReadFile(source)
@@ -176,7 +176,7 @@ func gzipBytes(content []byte) []byte {
 }
 
 // tarDirectory archives the files in dir under prefix. It omits directory entries, because
-// extracting them into / as root would change the owner and mode of existing directories.
+// extracting them as root would change the owner and mode of existing directories.
 func (r release) tarDirectory(prefix, dir string) ([]byte, error) {
 	var b bytes.Buffer
 	t := tar.NewWriter(&b)

@@ -29,12 +29,29 @@ preserve_directories() {
 	echo "bao-kms-provider: recorded the owners and modes of existing directories in $override"
 }
 
+# Prints the provider binary that a unit starts. It prints nothing for a wrapper.
+unit_program() {
+	program=$(systemctl show --property ExecStart --value "$1" | sed -n 's/^{ path=\([^ ]*\) .*/\1/p')
+	if [ "${program##*/}" = bao-kms-provider ]; then
+		PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin
+		command -v "$program" || echo "$program"
+	fi
+}
+
 # A running provider may be serving with a token or configuration that a new process cannot get.
 restart_if_checks_pass() {
 	unit=$1 config=$2
+	program=$(unit_program "$unit")
+	if [ -n "$program" ] && ! [ "$program" -ef /usr/bin/bao-kms-provider ]; then
+		printf '%s\n' \
+			"bao-kms-provider: $unit was not restarted because it starts $program instead of the package's binary." \
+			"Remove that file. If 'systemctl cat $unit' names it, change ExecStart to bao-kms-provider." \
+			"Then run: systemctl daemon-reload && systemctl restart $unit" >&2
+		return 0
+	fi
 	user=$(systemctl show --property User --value "$unit")
-	# Exit code 6 means that no check failed. The previous version may be unable to answer one.
-	if report=$(runuser -u "${user:-root}" -- /usr/bin/bao-kms-provider doctor --config "$config" 2>&1) || [ $? -eq 6 ]; then
+	# Exit code 6 means that no check failed, but one got no answer.
+	if report=$(runuser -u "${user:-root}" -- /usr/bin/bao-kms-provider doctor --startup --config "$config" 2>&1) || [ $? -eq 6 ]; then
 		systemctl try-restart "$unit" || true # systemd logs a failure and retries
 	else
 		printf '%s\n' "$report" \
@@ -42,6 +59,13 @@ restart_if_checks_pass() {
 			"Resolve the failures above, then run: systemctl restart $unit" >&2
 	fi
 }
+
+for dir in /usr/local/sbin /usr/local/bin /usr/sbin /opt/bin; do
+	copy=$dir/bao-kms-provider
+	if [ -e "$copy" ] && ! [ "$copy" -ef /usr/bin/bao-kms-provider ]; then
+		echo "bao-kms-provider: $copy is a copy that the package does not upgrade; remove it" >&2
+	fi
+done
 
 systemd-sysusers openbao-kms.conf
 preserve_directories

@@ -18,5 +18,5 @@ func TestFirstBootAsRoot(t *testing.T) {
 
 func TestAnsibleAsRoot(t *testing.T) {
 	t.Parallel()
-	nodetest.RunAnsible(t)
+	nodetest.RunAnsible(t, 1)
 }

@@ -61,7 +61,7 @@ func (m *Migration) RunScript(s *APIServer, script string) string {
 	script = strings.NewReplacer(
 		"/etc/kubernetes/openbao-kms/encryption-config.yaml", s.EncryptionConfig, "/etc/kubernetes/admin.conf", s.Kubeconfig,
 		"https://127.0.0.1:6443 --tls-server-name=kubernetes", s.URL(),
-		" -g openbao-kms", "", "runuser -u openbao-kms -- ", "", "install -m 0755 bao-kms-manager /usr/local/bin\n", "",
+		" -g openbao-kms", "", "runuser -u openbao-kms -- ", "", "install -m 0755 bao-kms-manager /usr/bin\n", "",
 		"rewrite secrets", "rewrite $(kubectl api-resources --verbs=list,patch -o name)",
 	).Replace(script)
 	script = regexp.MustCompile(`https://127.0.0.1:2379 [^|]*server\.key`).ReplaceAllString(script, m.Etcd.Endpoint())

@@ -18,6 +18,10 @@ func TestFirstBootAsRoot(t *testing.T) {
 	nodetest.RunFirstBoot(t, 3)
 }
 
+func TestAnsibleAsRoot(t *testing.T) {
+	nodetest.RunAnsible(t, 3)
+}
+
 func TestKubesprayAsRoot(t *testing.T) {
 	nodetest.RunKubespray(t, 3)
 }

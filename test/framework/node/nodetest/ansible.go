@@ -10,10 +10,19 @@ import (
 
 const ansibleGuide = "install/ansible.md"
 
-// RunAnsible encrypts one kubeadm host with the playbook of docs/install/ansible.md.
-func RunAnsible(t *testing.T) {
-	c, playbook := newAnsibleCluster(t, 1)
-	c.encryptWithPlaybook(playbook)
+// RunAnsible encrypts kubeadm hosts with the playbook of docs/install/ansible.md, which must first
+// reject a modified archive. With several hosts, some API server must accept writes at all times.
+func RunAnsible(t *testing.T, hosts int) {
+	c, playbook := newAnsibleCluster(t, hosts)
+	c.run("cp -r dist modified; echo >> $(echo modified/bao-kms-manager-*.tar.gz)")
+	AssertContains(t, c.run("! "+playbook+" -e baokms_dist_dir=$PWD/modified"), "does not match SHA256SUMS")
+	for _, h := range c.hosts {
+		h.Run(t, "[ ! -e /usr/bin/bao-kms-provider ]")
+	}
+
+	c.installClient()
+	c.runWithClient(func() { c.encryptWithPlaybook(playbook) })
+	c.workstation.Run(t, c.clientCommand("verify"))
 }
 
 // RunKubespray follows docs/install/ansible.md on kubeadm hosts that have Kubespray's files, and
@@ -40,7 +49,7 @@ func RunKubespray(t *testing.T, hosts int) {
 	c.encryptWithPlaybook(playbook)
 
 	const describe = `pidof kube-apiserver bao-kms-provider
-		find /etc/kubernetes /etc/openbao-kms /usr/local/bin -type f -printf '%p %C@\n' | sort`
+		find /etc/kubernetes /etc/openbao-kms /usr/bin/bao-kms-* -type f -printf '%p %C@\n' | sort`
 	before := first.Run(t, describe)
 	if got := countUnchangedHosts(c.run(playbook)); got != len(c.hosts) {
 		t.Errorf("the second run reports no changes on %d hosts, want %d", got, len(c.hosts))
@@ -83,7 +92,7 @@ func (c *cluster) encryptWithPlaybook(playbook string) {
 // Lease and restarts the API server.
 func (c *cluster) interruptInstallation() {
 	c.t.Helper()
-	const install = "/usr/local/bin/bao-kms-manager install /var/lib/baokms-bundle.tar --ignore-owner"
+	const install = "bao-kms-manager install /var/lib/baokms-bundle.tar --ignore-owner"
 	c.hosts[0].Run(c.t, install)
 	c.hosts[1].Run(c.t, install+` &
 		until grep -q encryption-provider-config /etc/kubernetes/manifests/kube-apiserver.yaml; do sleep 0.1; done

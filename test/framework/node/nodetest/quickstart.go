@@ -62,7 +62,7 @@ func (c *cluster) followQuickStart() {
 			c.run(command)
 		}
 	}
-	runCommands(c.readGuide(quickStart, "extract", "init", "snapshot", "copy-binaries"))
+	runCommands(c.readGuide(quickStart, "verify-checksums", "extract", "init", "snapshot", "copy-binaries"))
 	// Raft encrypts only the values, so the snapshot shows the storage path of the new key.
 	c.run("tar -xzOf openbao.snap state.bin | grep -ac /policy/workload-a")
 	first, others, _ := strings.Cut(c.readGuide(quickStart, "stage-1"), "\n")

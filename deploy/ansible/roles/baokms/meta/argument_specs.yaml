@@ -3,7 +3,7 @@ argument_specs:
     short_description: Encrypt the Secrets of a kubeadm control plane with OpenBao
     options:
       baokms_dist_dir:
-        description: Absolute path of the directory with the archives of one release.
+        description: Absolute path of the directory with the archives and SHA256SUMS of one release.
         type: path
         required: true
       baokms_bundle_dir:
@@ -13,6 +13,11 @@ argument_specs:
       baokms_bundle:
         description: The host's bundle. Defaults to the file that is named after the inventory host.
         type: path
+      baokms_prefix:
+        description: The directory whose C(bin) receives the binaries. Use C(/opt) if C(/usr) is read-only.
+        type: path
+        default: /usr
+        choices: [/usr, /usr/local, /opt]
       baokms_kubespray:
         description: Whether Kubespray manages the cluster with this inventory.
         type: bool

@@ -9,7 +9,7 @@
     - name: Run the installer on {{ baokms_turn[1] }}, round {{ baokms_turn[0] }}
       ansible.builtin.command:
         argv: >-
-          {{ ['/usr/local/bin/bao-kms-manager', 'install', '/var/lib/baokms-bundle.tar', '--yes', '--output=json']
+          {{ [baokms_prefix ~ '/bin/bao-kms-manager', 'install', '/var/lib/baokms-bundle.tar', '--yes', '--output=json']
              + (['--dry-run'] if ansible_check_mode else [])
              + (['--ignore-owner'] if baokms_kubespray | bool else [])
              + baokms_install_args }}

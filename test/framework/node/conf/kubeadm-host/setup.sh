@@ -9,6 +9,7 @@ sed 's/10\.88\./10.244./' ../cni/pods.conflist > /etc/cni/net.d/pods.conflist
 useradd --system sshd
 useradd --create-home --shell /bin/bash --password '*' admin
 echo 'admin ALL=(ALL) NOPASSWD: ALL' > /etc/sudoers.d/admin
+echo 'Defaults secure_path = /sbin:/bin:/usr/sbin:/usr/bin' > /etc/sudoers.d/path # as on RHEL
 ssh-keygen -q -t ed25519 -N '' -f /etc/ssh/ssh_host_ed25519_key
 printf '%s\n' 'AuthorizedKeysFile /etc/ssh/authorized_keys' 'Subsystem sftp internal-sftp' > /etc/ssh/sshd_config
 
