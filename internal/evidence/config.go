@@ -68,6 +68,16 @@ func (rules *encryptionRules) findRule(path string) encryptionRule {
 	return encryptionRule{}
 }
 
+// FindResource returns the API resource for a resource as spelled in etcd keys, or false if the path
+// holds no API objects. If the path does not reveal the group, config's rule for that name supplies it.
+func FindResource(path string, config *encryptionconfig.Config) (encryptionconfig.Resource, bool) {
+	if resource, isKnown := resolveStoragePath(path); isKnown {
+		return encryptionconfig.Resource{Group: resource.Group, Name: resource.Resource}, true
+	}
+	rule := newEncryptionRules(config).findRule(path)
+	return encryptionconfig.Resource{Group: rule.pattern.Group, Name: path}, !slices.Contains(internalPaths, path)
+}
+
 // canMatchName handles a resource whose group is unknown, because it comes from another Kubernetes
 // version or an aggregated API server. A wildcard that might cover it applies, but one that might
 // exempt it does not.

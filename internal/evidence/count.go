@@ -37,6 +37,7 @@ type counter struct {
 	collectNames bool   // whether to record object names
 	prefix       []byte // without the leading slash; empty matches any single-segment prefix
 	onEnvelope   func(Envelope)
+	onLiveValue  func(resource, value []byte)
 
 	groups           map[groupKey]*group
 	plans            map[string]bool
@@ -49,7 +50,7 @@ type counter struct {
 
 func newCounter(o Options) *counter {
 	c := &counter{
-		collectNames: o.Names, onEnvelope: o.OnEnvelope,
+		collectNames: o.Names, onEnvelope: o.OnEnvelope, onLiveValue: o.OnLiveValue,
 		groups: map[groupKey]*group{}, plans: map[string]bool{}, observedPrefixes: map[string]bool{},
 		residual: map[residualKey]*int64{}, unattributed: map[string]int64{},
 	}
@@ -71,6 +72,9 @@ func (c *counter) add(key, value []byte, live bool) {
 	}
 	if live && string(resource) == "kms.baokms.io/kmsrotationplans" {
 		c.plans[string(object)] = true
+	}
+	if c.onLiveValue != nil && live && len(resource) > 0 {
+		c.onLiveValue(resource, value)
 	}
 	if c.onEnvelope != nil && encryption == "" && len(resource) > 0 {
 		c.onEnvelope(Envelope{

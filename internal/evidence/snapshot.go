@@ -50,6 +50,9 @@ type Options struct {
 	Prefix string
 	// OnEnvelope, if set, is called sequentially for each value counted in Evidence.KeyUsage.
 	OnEnvelope func(Envelope)
+	// OnLiveValue, if set, is called sequentially for each live value in the scope. The resource is
+	// spelled as in etcd keys. Both slices are valid only during the call.
+	OnLiveValue func(resource, value []byte)
 }
 
 // countDatabase counts the values in a snapshot, or in a member's database file, which has no hash.

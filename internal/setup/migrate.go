@@ -22,26 +22,13 @@ import (
 func formatProviders(providers []encryptionconfig.Provider) (string, error) {
 	var result string
 	for _, provider := range providers {
-		text, err := yaml.Marshal([]*yaml.Node{expandAliases(provider.Source())})
+		text, err := yaml.Marshal([]*yaml.Node{provider.Source()})
 		if err != nil {
 			return "", err
 		}
 		result += strings.ReplaceAll("\n"+strings.TrimSpace(string(text)), "\n", "\n      ")
 	}
 	return result, nil
-}
-
-// expandAliases returns a copy of n with aliases resolved, because a generated file may omit their
-// anchors. It drops comments, which could otherwise be misplaced.
-func expandAliases(n *yaml.Node) *yaml.Node {
-	for n.Kind == yaml.AliasNode {
-		n = n.Alias
-	}
-	expanded := &yaml.Node{Kind: n.Kind, Style: n.Style, Tag: n.Tag, Value: n.Value}
-	for _, child := range n.Content {
-		expanded.Content = append(expanded.Content, expandAliases(child))
-	}
-	return expanded
 }
 
 // encryptionPathFix explains how to locate the existing file.

@@ -43,14 +43,27 @@ type Provider struct {
 	Name, Endpoint, SocketPath string
 
 	source *yaml.Node
+	keys   []localKey
 }
+
+// localKey is a key of an aescbc, aesgcm or secretbox provider.
+type localKey struct{ name, secret string }
 
 // IsKMS reports whether p is a KMS provider of either version.
 func (p Provider) IsKMS() bool { return p.Type == KMSv1 || p.Type == KMSv2 }
 
-// Source returns the element as written, for copying it to another file. It includes the provider's
-// keys, and can contain aliases, none of which is recursive.
-func (p Provider) Source() *yaml.Node { return p.source }
+// Source returns a copy of the element as written, for another file. It includes the provider's keys.
+// Aliases are resolved, because that file may omit their anchors, and comments are dropped.
+func (p Provider) Source() *yaml.Node { return expandAliases(p.source) }
+
+func expandAliases(n *yaml.Node) *yaml.Node {
+	n = resolveAlias(n)
+	expanded := &yaml.Node{Kind: n.Kind, Style: n.Style, Tag: n.Tag, Value: n.Value}
+	for _, child := range n.Content {
+		expanded.Content = append(expanded.Content, expandAliases(child))
+	}
+	return expanded
+}
 
 // Resource is an API resource, or a pattern in which Name, or both fields, are Wildcard. The core
 // group is "".
@@ -65,6 +78,14 @@ const Wildcard = "*"
 func ParseResource(text string) Resource {
 	name, group, _ := strings.Cut(text, ".")
 	return Resource{Group: group, Name: name}
+}
+
+// String returns the name that ParseResource parses.
+func (r Resource) String() string {
+	if r.Group == "" && r.Name != Wildcard {
+		return r.Name
+	}
+	return r.Name + "." + r.Group
 }
 
 // Matches reports whether r is other, or a pattern that includes it.

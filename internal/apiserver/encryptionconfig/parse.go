@@ -111,9 +111,9 @@ func (p *parser) readProvider(f field) Provider {
 	case Identity:
 		p.readMapping(settings)
 	case AESCBC, AESGCM:
-		p.checkKeys(settings, 16, 24, 32)
+		provider.keys = p.readKeys(settings, 16, 24, 32)
 	case Secretbox:
-		p.checkKeys(settings, 32)
+		provider.keys = p.readKeys(settings, 32)
 	default:
 		provider = p.readKMS(settings)
 	}
@@ -121,19 +121,21 @@ func (p *parser) readProvider(f field) Provider {
 	return provider
 }
 
-// checkKeys validates a provider with local keys. sizes lists the valid key sizes in bytes.
-func (p *parser) checkKeys(f field, sizes ...int) {
+// readKeys reads a provider with local keys. sizes lists the valid key sizes in bytes.
+func (p *parser) readKeys(f field, sizes ...int) (keys []localKey) {
 	const secretFix = "use a base64-encoded key of 32 bytes; never change a key that has encrypted data"
 	for _, element := range p.readList(p.readMapping(f, "keys")["keys"], "add a key with a name and a secret") {
 		fields := p.readMapping(element, "name", "secret")
-		p.readRequiredString(fields["name"], "give the key a name")
-		switch key, err := base64.StdEncoding.DecodeString(p.readRequiredString(fields["secret"], secretFix)); {
+		name, secret := p.readRequiredString(fields["name"], "give the key a name"), p.readRequiredString(fields["secret"], secretFix)
+		keys = append(keys, localKey{name, secret})
+		switch key, err := base64.StdEncoding.DecodeString(secret); {
 		case err != nil:
 			p.reject(fields["secret"], "is not valid base64", secretFix)
 		case !slices.Contains(sizes, len(key)):
 			p.reject(fields["secret"], fmt.Sprintf("has an unsupported size of %d bytes", len(key)), secretFix)
 		}
 	}
+	return keys
 }
 
 func (p *parser) readKMS(f field) Provider {
