@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -17,6 +18,7 @@ import (
 	"github.com/baokms/baokms/internal/bundle"
 	"github.com/baokms/baokms/internal/cli"
 	"github.com/baokms/baokms/internal/install"
+	"github.com/baokms/baokms/internal/install/transition"
 	"github.com/baokms/baokms/internal/rewrite"
 	"github.com/baokms/baokms/internal/text"
 )
@@ -24,32 +26,35 @@ import (
 func (a *app) installCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "install [BUNDLE]",
-		Short: "Enable encryption on this kubeadm control-plane node",
+		Short: "Enable or change encryption on this control-plane node",
 		Long: `install sets up the provider and configures the API server on this node. Run it
-as root, on one control-plane node at a time. BUNDLE is the node's archive from
+as root on every control-plane node. BUNDLE is the node's archive from
 'kubectl baokms init', or - for standard input. Later runs can omit it.
 
-Each run advances the node by one stage, if all other API servers have reached
-its current stage. A single control-plane node needs only one run.
+It compares the node, the other API servers and the stored data with the
+bundle, and performs as many of these stages as are safe:
 
-  1. Start the provider and restart the API server, which can then decrypt.
-  2. Save the settings in kubeadm's configuration and encrypt new data.
+  1. Start the provider and let the API server decrypt with it.
+  2. Once all API servers can, encrypt new data.
   3. Rewrite existing data, reject plaintext, and clean up and verify etcd.
 
-Before 'kubeadm init' or 'kubeadm join', install prepares the node to encrypt
-from its first start. On an installed node, it applies the changes in a new
-bundle and verifies etcd. You can interrupt it and run it again at any time.
+With --wait, it continues as the other nodes catch up, so you can start it on
+all of them at once. Only one API server restarts at a time.
+
+The same command applies a new bundle, repairs a node, and prepares a node that
+has not joined yet. You can interrupt it and run it again at any time. A step
+that accepts plaintext again, decrypts a resource or discards a key needs --allow.
 
 The exit code is 4 if a safety check failed or another node must go first, and 6
 if the verdict of the final etcd scan is unknown.`,
 		Example: `  bao-kms-manager install cp-1.tar --dry-run
-  bao-kms-manager install cp-1.tar
+  bao-kms-manager install cp-1.tar --wait --yes
 
-  # Continue with the next stage, without prompts
-  bao-kms-manager install --yes
+  # Encrypt the Secrets of a restored backup from before the installation
+  bao-kms-manager install --allow identity --yes
 
-  # Go back by one stage, or by all stages on a single node
-  bao-kms-manager install --rollback`,
+  # Return to the encryption from before the installation
+  bao-kms-manager install --rollback --wait`,
 		Args: cobra.MaximumNArgs(1),
 	}
 	var options install.Options
@@ -57,14 +62,22 @@ if the verdict of the final etcd scan is unknown.`,
 	flags.BoolVar(&options.DryRun, "dry-run", false, "list the steps without performing them")
 	flags.BoolVar(&options.Rollback, "rollback", false, "go through the stages in reverse and stop the provider")
 	flags.BoolVar(&options.IgnoreOwner, "ignore-owner", false, "continue even if Kubespray or Cluster API manages kubeadm's configuration")
-	flags.StringVar(&options.Kubeconfig, "kubeconfig", "/etc/kubernetes/admin.conf", "`file` with administrator credentials")
+	flags.StringVar(&options.Kubeconfig, "kubeconfig", "", "`file` with administrator credentials (default: the platform's, such as /etc/kubernetes/admin.conf)")
 	flags.StringVar(&options.NodeName, "node-name", "", "`name` of this node in the bundle, if it is neither the Node name nor the hostname")
-	flags.DurationVar(&options.Timeout, "timeout", 5*time.Minute, "maximum duration of each wait for the provider, the API server or etcd")
+	flags.DurationVar(&options.Timeout, "timeout", 5*time.Minute, "maximum duration of each wait for the provider, the API server, etcd, or progress on other nodes")
+	flags.BoolVar(&options.Wait, "wait", false, "continue through the stages as the other nodes catch up")
+	allowed := flags.StringSlice("allow", nil, "permit a `change` that the command has refused: identity, resource-removal or key-removal")
 	yes := flags.BoolP("yes", "y", false, "do not ask before defragmenting etcd or rolling back")
 	output := cli.AddOutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		if options.Timeout <= 0 {
 			return cli.UsageError("--timeout must be positive")
+		}
+		for _, value := range *allowed {
+			if !slices.Contains(transition.Requests, transition.Request(value)) {
+				return cli.UsageError("--allow accepts only identity, resource-removal and key-removal")
+			}
+			options.Allowed = append(options.Allowed, transition.Request(value))
 		}
 		if len(args) > 0 {
 			if options.Bundle, err = readBundle(args[0]); err != nil {

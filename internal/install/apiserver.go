@@ -2,59 +2,45 @@ package install
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 
 	"github.com/baokms/baokms/internal/bundle"
 )
 
-// readStage sets i.manifest and returns the stage that the API server's files configure.
-func (i *installer) readStage() (stage Stage, err error) {
-	if i.manifest, err = readManifest(manifestPath); err != nil {
-		return 0, err
-	}
-	checksum, err := i.manifest.readConfigChecksum()
-	if err != nil {
-		return 0, err
-	}
-	switch stage, found := i.spec.findStage(checksum); {
-	case found:
-		return stage, nil
-	case checksum == "":
-		return 0, refuse("the bundle was created with --migrate-from, but the API server has no EncryptionConfiguration; " +
-			"use this cluster's bundle, or restore the flag --" + configFlag)
-	default:
-		return 0, refuse("the API server uses %s, which does not match the bundle for cluster %s; use this cluster's bundle, "+
-			"or pass that file to 'kubectl baokms init --migrate-from' to replace its providers", i.manifest.hostPath(configFlag), i.spec.Cluster)
-	}
+// changedPaths returns the files that a step can replace.
+func (i *installer) changedPaths() []string {
+	return []string{i.platform.settingsPath(), i.spec.configPath}
 }
 
 // hasUnconfirmedChange reports whether the API server's files were replaced but not yet seen in use.
 func (i *installer) hasUnconfirmedChange() bool {
-	return exists(backupPath(manifestPath)) || exists(backupPath(i.spec.configPath))
+	return exists(backupPath(i.platform.settingsPath())) || exists(backupPath(i.spec.configPath))
 }
 
 // checkLoaded returns an error unless the API server uses the configuration that is on disk.
 func (i *installer) checkLoaded(ctx context.Context) error {
-	current, err := readManifest(manifestPath)
+	current, err := i.platform.readAPIServer()
+	if err != nil || current == nil {
+		return errors.Join(err, errors.New("the API server's settings cannot be read"))
+	}
+	file, err := readConfigFile(current.configPath)
 	if err != nil {
 		return err
 	}
-	checksum, err := current.readConfigChecksum()
-	if err != nil {
-		return err
-	}
-	state, err := i.local.readState(ctx)
-	if err == nil && state.checksum != checksum {
+	state := i.local.readState(ctx)
+	if state.err == nil && state.checksum != file.checksum() {
 		return errors.New("the API server still uses its previous configuration")
 	}
-	return err
+	return state.err
 }
 
-func (i *installer) waitForAPIServer(ctx context.Context) error {
+func (i *installer) waitUntilLoaded(ctx context.Context) error {
+	return i.waitFor(ctx, func() error { return i.checkLoaded(ctx) })
+}
+
+func (i *installer) waitUntilReady(ctx context.Context) error {
 	return i.waitFor(ctx, func() error {
 		if err := i.checkLoaded(ctx); err != nil {
 			return err
@@ -63,126 +49,151 @@ func (i *installer) waitForAPIServer(ctx context.Context) error {
 	})
 }
 
-// switchAPIServer applies the settings and, unless it is nil, an EncryptionConfiguration.
-func (i *installer) switchAPIServer(ctx context.Context, to Stage, s settings, config []byte) error {
-	// Read the manifest again, because a rewrite can take a long time.
-	current, err := readManifest(manifestPath)
+const logHint = "check the logs of kube-apiserver and of the service that starts it"
+
+// waitUntilSettled waits for an API server that is starting, or whose files someone else has changed.
+func (i *installer) waitUntilSettled(ctx context.Context, o observation) (err error) {
+	i.Log("Wait for the API server to run with its current files")
+	if o.local.err == nil && o.local.checksum == "" && i.apiServer.hasSettings && !i.DryRun {
+		err = i.platform.restart(ctx) // an interrupted repair has added the settings
+	}
+	if err == nil {
+		err = i.waitUntilLoaded(ctx)
+	}
+	if err != nil {
+		return fmt.Errorf("checking this node's API server: %w; %s, and restart it if it does not reload its EncryptionConfiguration", err, logHint)
+	}
+	return nil
+}
+
+// switchAPIServer installs an EncryptionConfiguration and, unless the API server has them, the settings.
+func (i *installer) switchAPIServer(ctx context.Context, description string, content []byte) (err error) {
+	var settings []byte
+	// An API server keeps settings that work, even if they lack an optional part.
+	restarts := !i.apiServer.hasSettings && !i.hasPredictedSettings
+	if restarts {
+		if settings, err = i.platform.addSettings(); err != nil {
+			return err
+		}
+		i.hasPredictedSettings = i.DryRun
+	}
+	file := *i.spec.File(bundle.FinalFile)
+	file.Content = content
+	err = i.applyChange(fmt.Sprintf("Write %s (%s)", file.Target, description), func() error { return i.writeAPIServerFile(file) })
+	if err == nil && restarts {
+		err = i.writeSettings(settings)
+	}
+	if err != nil {
+		return errors.Join(err, restoreBackups(i.changedPaths()...))
+	}
+	return i.confirmChange(ctx, restarts)
+}
+
+// removeSettings returns the API server to the flags from before the installation.
+func (i *installer) removeSettings(ctx context.Context) error {
+	settings, _, err := i.platform.removeSettings()
 	if err != nil {
 		return err
 	}
-	pod := bundle.File{Target: manifestPath, Mode: 0o600}
-	if pod.Content, err = s.applyToManifest(current.content); err != nil {
+	if err := i.platform.shareSettings(ctx, false); err != nil {
 		return err
 	}
-	if config != nil {
-		file := *i.spec.File(bundle.FinalFile)
-		file.Content = config
-		err = i.applyChange(fmt.Sprintf("Write %s for stage %d", file.Target, to), func() error { return writeWithBackup(file) })
+	if err := i.writeSettings(settings); err != nil {
+		return errors.Join(err, restoreBackups(i.changedPaths()...))
 	}
-	if err == nil && !isInstalled(pod) {
-		err = i.applyChange("Update "+manifestPath+", which restarts the API server", func() error { return writeWithBackup(pod) })
-	}
-	if err != nil {
-		return errors.Join(err, restoreBackups(manifestPath, i.spec.configPath))
-	}
-	return i.applyChange(fmt.Sprintf("Wait for the API server to load stage %d (about a minute)", to), func() error {
-		return i.confirmOrRevert(ctx)
+	return i.confirmChange(ctx, true)
+}
+
+func (i *installer) writeSettings(content []byte) error {
+	file := bundle.File{Target: i.platform.settingsPath(), Mode: 0o600, Content: content}
+	return i.applyChange("Update "+file.Target+", which restarts the API server", func() error {
+		if !exists(file.Target) { // an empty file has no effect, and can be restored like any other
+			if err := writeFile(bundle.File{Target: file.Target, Mode: file.Mode}); err != nil {
+				return err
+			}
+		}
+		return i.writeAPIServerFile(file)
 	})
 }
 
-// confirmOrRevert waits until the API server uses the changed files, and restores the previous ones
-// if it does not. After an interruption, it leaves that decision to the next run.
-func (i *installer) confirmOrRevert(ctx context.Context) error {
-	err := i.waitForAPIServer(ctx)
-	if err == nil {
-		return discardBackups(manifestPath, i.spec.configPath)
+// writeAPIServerFile keeps a backup only while this node holds the Lease. Otherwise, a peer could come
+// to rely on the change before it is reverted.
+func (i *installer) writeAPIServerFile(f bundle.File) error {
+	if i.lease.isHeld() {
+		return writeWithBackup(f)
 	}
-	if ctx.Err() != nil {
+	return writeFile(f)
+}
+
+// confirmChange waits until the API server uses the changed files.
+func (i *installer) confirmChange(ctx context.Context, restarts bool) error {
+	return i.applyChange("Wait for the API server to load the change (about a minute)", func() (err error) {
+		if restarts {
+			err = i.platform.restart(ctx)
+		}
+		// A reload does not affect readiness, which may also depend on a later step.
+		if err == nil && restarts && i.hasUnconfirmedChange() {
+			err = i.waitUntilReady(ctx)
+		} else if err == nil {
+			err = i.waitUntilLoaded(ctx)
+		}
+		return i.keepOrRevert(ctx, err)
+	})
+}
+
+// resume finishes a change that an earlier run did not confirm. If the API server has loaded it, it is
+// kept even if the server is not ready, which can have another cause by now.
+func (i *installer) resume(ctx context.Context) error {
+	if !i.hasUnconfirmedChange() {
+		return nil
+	}
+	i.hasAdvanced = true
+	return i.applyChange("Wait for the API server to load an interrupted change", func() (err error) {
+		if exists(backupPath(i.platform.settingsPath())) && i.checkLoaded(ctx) != nil {
+			err = i.platform.restart(ctx)
+		}
+		if err == nil {
+			err = i.waitUntilLoaded(ctx)
+		}
+		return i.keepOrRevert(ctx, err)
+	})
+}
+
+// keepOrRevert restores the previous files if the wait for a change failed with err. After an
+// interruption, it leaves that decision to the next run.
+func (i *installer) keepOrRevert(ctx context.Context, err error) error {
+	settingsPath := i.platform.settingsPath()
+	switch {
+	case err == nil:
+		return errors.Join(discardBackups(i.changedPaths()...), removeIfEmpty(settingsPath))
+	case ctx.Err() != nil:
 		return err
-	}
-	if previous, readErr := readManifest(backupPath(manifestPath)); readErr == nil && previous.container.Image != i.manifest.container.Image {
-		return fmt.Errorf("%w; the previous manifest was not restored, because the API server has been upgraded since", err)
+	case !i.hasUnconfirmedChange():
+		return fmt.Errorf("%w; %s, and run the command again", err, logHint)
+	case hasOtherImage(backupPath(settingsPath), settingsPath):
+		err = fmt.Errorf("%w; the previous manifest was not restored, because the API server has been upgraded since", err)
+		return errors.Join(err, discardBackups(i.changedPaths()...))
 	}
 	i.Log("Restore the previous API server configuration")
-	if restoreErr := errors.Join(restoreBackups(manifestPath, i.spec.configPath), i.waitForAPIServer(ctx)); restoreErr != nil {
-		return fmt.Errorf("%w\nThe API server is not ready with its previous configuration either: %w\n"+
-			"Check the logs of the kubelet and kube-apiserver, and run the command again", err, restoreErr)
+	restarts := exists(backupPath(settingsPath))
+	restoreErr := errors.Join(restoreBackups(i.changedPaths()...), removeIfEmpty(settingsPath))
+	if restoreErr == nil && restarts {
+		restoreErr = i.platform.restart(ctx)
 	}
-	return fmt.Errorf("%w\nThe previous configuration was restored, and the API server is ready. Check the logs of the kubelet and "+
-		"kube-apiserver", err)
+	if restoreErr == nil {
+		restoreErr = i.waitUntilReady(ctx)
+	}
+	if restoreErr != nil {
+		i.lease.keep()
+		return fmt.Errorf("%w\nThe API server is not ready with its previous configuration either: %w; %s, and run the command again",
+			err, restoreErr, logHint)
+	}
+	return fmt.Errorf("%w\nThe previous configuration was restored, and the API server is ready; %s", err, logHint)
 }
 
-// original records the encryption settings that an installation replaced.
-type original struct {
-	Args []argument `json:"args"`
-	// Config is the previous EncryptionConfiguration if the installation overwrote it, as a key
-	// migration does.
-	Config []byte `json:"config,omitempty"`
-}
-
-func (i *installer) originalPath() string {
-	return fmt.Sprintf("%s/original-%d.json", stateDir, i.spec.Instance)
-}
-
-func (i *installer) saveOriginal() (err error) {
-	var o original
-	for _, arg := range i.spec.settings.Args {
-		o.Args = append(o.Args, argument{Name: arg.Name, Value: i.manifest.flag(arg.Name)})
+func removeIfEmpty(path string) error {
+	if info, err := os.Stat(path); err != nil || info.Size() > 0 {
+		return nil //nolint:nilerr // There is nothing to remove.
 	}
-	if i.manifest.hostPath(configFlag) == i.spec.configPath {
-		if o.Config, err = os.ReadFile(i.spec.configPath); err != nil {
-			return err
-		}
-	}
-	content, err := json.Marshal(o)
-	if err != nil {
-		return err
-	}
-	return writeState(i.originalPath(), content)
-}
-
-// loadOriginal returns the arguments for switchAPIServer that restore StageOriginal.
-func (i *installer) loadOriginal() (s settings, config []byte, err error) {
-	var o original
-	if i.spec.MigrateFromSHA256 == "" {
-		for _, arg := range i.spec.settings.Args {
-			o.Args = append(o.Args, argument{Name: arg.Name})
-		}
-	} else if o, err = i.readOriginal(); err != nil {
-		return settings{}, nil, err
-	}
-	s.Args = o.Args
-	if o.Config == nil {
-		for _, v := range i.spec.settings.Volumes {
-			s.removedVolumes = append(s.removedVolumes, v.Name)
-		}
-	}
-	return s, o.Config, nil
-}
-
-func (i *installer) readOriginal() (o original, err error) {
-	content, err := os.ReadFile(i.originalPath())
-	if errors.Is(err, fs.ErrNotExist) {
-		return o, refuse("the settings from before the migration are unknown; copy %s from a node that took part in it", i.originalPath())
-	}
-	if err == nil {
-		err = json.Unmarshal(content, &o)
-	}
-	return o, err
-}
-
-// checkOriginalFile verifies that the file that the original settings refer to is still intact.
-func (i *installer) checkOriginalFile(s settings) error {
-	content, err := s.applyToManifest(i.manifest.content)
-	if err != nil {
-		return err
-	}
-	restored, err := parseManifest(content)
-	if err != nil {
-		return err
-	}
-	if checksum, err := restored.readConfigChecksum(); err != nil || checksum != i.spec.MigrateFromSHA256 {
-		return refuse("%s is missing or has changed since the migration; restore it and its volume", restored.hostPath(configFlag))
-	}
-	return nil
+	return removeFile(path)
 }

@@ -5,23 +5,19 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net"
 	"slices"
 	"strings"
 	"time"
 
-	coordinationv1 "k8s.io/api/coordination/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/version"
 	"k8s.io/client-go/rest"
 
 	"github.com/baokms/baokms/internal/apiserver/probe"
+	"github.com/baokms/baokms/internal/install/transition"
 )
 
-const (
-	requestTimeout = 30 * time.Second
-	leaseName      = "baokms-install"
-)
+const requestTimeout = 30 * time.Second
 
 // minVersion is the first Kubernetes version that reports its loaded EncryptionConfiguration.
 var minVersion = version.MajorMinor(1, 34)
@@ -32,6 +28,9 @@ type server struct{ *probe.Server }
 // serverState is the encryption state that an API server reports.
 type serverState struct {
 	name string
+	// err is set instead of the other fields if the API server did not answer. It is a refusal if its
+	// version is not supported.
+	err error
 	// checksum is that of the loaded EncryptionConfiguration, or empty if there is none.
 	checksum    string
 	keyIDHashes []string
@@ -45,20 +44,20 @@ func newServer(base *rest.Config, name, address string) (*server, error) {
 	return &server{connection}, err
 }
 
-func (s *server) readState(ctx context.Context) (serverState, error) {
+func (s *server) readState(ctx context.Context) serverState {
 	info, err := s.Discovery().ServerVersionWithContext(ctx)
 	if err != nil {
-		return serverState{}, err
+		return serverState{name: s.Name, err: err}
 	}
 	if v, err := version.ParseGeneric(info.GitVersion); err != nil || v.LessThan(minVersion) {
-		return serverState{}, refuse("%s runs Kubernetes %s, but install requires %s or later; follow %s",
-			s.Name, info.GitVersion, minVersion, manualGuide)
+		return serverState{name: s.Name, err: refuse("%s runs Kubernetes %s, but install requires %s or later; follow %s",
+			s.Name, info.GitVersion, minVersion, manualGuide)}
 	}
 	snapshot, err := s.ReadMetrics(ctx)
 	if err != nil {
-		return serverState{}, err
+		return serverState{name: s.Name, err: err}
 	}
-	return serverState{name: s.Name, checksum: strings.TrimPrefix(snapshot.ConfigurationHash, "sha256:"), keyIDHashes: snapshot.KeyIDHashes}, nil
+	return serverState{name: s.Name, checksum: strings.TrimPrefix(snapshot.ConfigurationHash, "sha256:"), keyIDHashes: snapshot.KeyIDHashes}
 }
 
 func (s *server) checkReady(ctx context.Context) error {
@@ -84,21 +83,31 @@ func findPeers(c probe.ControlPlane, localName, localAddress string) (map[string
 	return addresses, nil
 }
 
-// peerError identifies other nodes whose API servers are unreachable or unhealthy.
+// peerError identifies other nodes that must go first, or whose API servers are unreachable or unhealthy.
 type peerError struct {
 	error
 	names []string
+	// isLagging is true if the nodes only have to take their turn.
+	isLagging bool
 }
 
 func (e peerError) Unwrap() error { return e.error }
 
-// connectPeers returns a connection to every other API server, sorted by name.
-func (i *installer) connectPeers(ctx context.Context) (peers []*server, err error) {
-	objects, err := i.local.ListControlPlane(ctx)
+func newUnreachableError(name string, err error) error {
+	remedy := "repair it, or wait until it has left the endpoints of the kubernetes Service"
+	if _, _, notAddress := net.SplitHostPort(name); notAddress != nil {
+		remedy = "repair it or, if the node no longer exists, run 'kubectl delete node " + name + "'"
+	}
+	return peerError{error: fmt.Errorf("the installer cannot reach the API server on %s: %w; %s", name, err, remedy), names: []string{name}}
+}
+
+// connectPeers returns a connection to every other API server that source lists, sorted by name.
+func (i *installer) connectPeers(ctx context.Context, source *probe.Server) (peers []*server, err error) {
+	objects, err := source.ListControlPlane(ctx)
 	if err != nil {
 		return nil, err
 	}
-	addresses, err := findPeers(objects, i.local.Name, i.manifest.advertiseAddress())
+	addresses, err := findPeers(objects, i.local.Name, i.apiServer.advertiseAddress)
 	if err != nil {
 		return nil, err
 	}
@@ -112,52 +121,60 @@ func (i *installer) connectPeers(ctx context.Context) (peers []*server, err erro
 	return peers, nil
 }
 
-// readPeers returns the state of every other API server, sorted by name.
-func (i *installer) readPeers(ctx context.Context) (peers []serverState, err error) {
-	servers, err := i.connectPeers(ctx)
-	if err != nil {
-		return nil, err
-	}
-	for _, peer := range servers {
-		state, err := peer.readState(ctx)
-		if IsRefusal(err) {
-			return nil, err
-		}
-		if err != nil {
-			err = refuse("cannot reach the API server on %s: %w; repair it, or delete its Node if it was permanently removed", peer.Name, err)
-			return nil, peerError{err, []string{peer.Name}}
-		}
-		peers = append(peers, state)
-	}
-	return peers, nil
+// clusterState is what the other API servers report.
+type clusterState struct {
+	// err is set instead of the other fields if the API servers could not be listed.
+	err   error
+	peers []serverState
+	// layouts is the result of readLayouts.
+	layouts map[string]transition.Layout
 }
 
-// acquireLease excludes other nodes. The Lease does not expire, because an interrupted run can leave
-// a file that its API server loads at any later time. If another node holds the Lease, acquireLease
-// returns that node's name.
-func (s *server) acquireLease(ctx context.Context) (otherHolder string, err error) {
-	leases := s.CoordinationV1().Leases(metav1.NamespaceSystem)
-	lease, err := leases.Create(ctx, &coordinationv1.Lease{
-		ObjectMeta: metav1.ObjectMeta{Name: leaseName},
-		Spec:       coordinationv1.LeaseSpec{HolderIdentity: &s.Name, AcquireTime: new(metav1.NowMicro())},
-	}, metav1.CreateOptions{})
-	if apierrors.IsAlreadyExists(err) {
-		lease, err = leases.Get(ctx, leaseName, metav1.GetOptions{})
+// readCluster also sets i.lastSeen. It returns only refusals; the result holds the other errors.
+func (i *installer) readCluster(ctx context.Context, local serverState) (c clusterState, err error) {
+	source := i.local.Server
+	if local.err != nil {
+		source = i.endpoint
 	}
-	if err != nil {
-		return "", fmt.Errorf("acquiring the Lease %s: %w", leaseName, err)
+	var servers []*server
+	if servers, c.err = i.connectPeers(ctx, source); IsRefusal(c.err) {
+		return c, c.err
 	}
-	if holder := lease.Spec.HolderIdentity; holder != nil && *holder != s.Name {
-		return *holder, nil
+	if c.err == nil {
+		c.layouts = readLayouts(ctx, source)
 	}
-	return "", nil
+	i.lastSeen = ""
+	for _, s := range servers {
+		peer := s.readState(ctx)
+		if IsRefusal(peer.err) {
+			return c, peer.err
+		}
+		c.peers = append(c.peers, peer)
+		i.lastSeen += fmt.Sprintln(peer.name, peer.err == nil, peer.checksum, peer.keyIDHashes, c.layouts[layoutAnnotation(peer.checksum)] != nil)
+	}
+	return c, nil
 }
 
-// releaseLease also works after ctx is canceled.
-func (s *server) releaseLease(ctx context.Context) error {
-	err := s.CoordinationV1().Leases(metav1.NamespaceSystem).Delete(context.WithoutCancel(ctx), leaseName, metav1.DeleteOptions{})
-	if err != nil && !apierrors.IsNotFound(err) {
-		return fmt.Errorf("releasing the Lease %s: %w; run the command again on this node", leaseName, err)
+// hasLoaded reports whether a peer had loaded the file with a hash such as "sha256:<hex>".
+func (c clusterState) hasLoaded(name, hash string) bool {
+	return slices.ContainsFunc(c.peers, func(p serverState) bool { return p.name == name && "sha256:"+p.checksum == hash })
+}
+
+// describePeers resolves the peers' checksums with the given files and the published layouts.
+func (c clusterState) describePeers(files []configFile) (peers []transition.Peer) {
+	if c.err != nil {
+		return []transition.Peer{{}}
 	}
-	return nil
+	for _, state := range c.peers {
+		peer := transition.Peer{Name: state.name}
+		switch index := slices.IndexFunc(files, func(f configFile) bool { return f.checksum() == state.checksum }); {
+		case state.err != nil:
+		case index >= 0:
+			peer.Layout = files[index].layout()
+		default:
+			peer.Layout = c.layouts[layoutAnnotation(state.checksum)]
+		}
+		peers = append(peers, peer)
+	}
+	return peers
 }

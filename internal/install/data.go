@@ -4,76 +4,122 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
 	"k8s.io/client-go/rest"
 
 	"github.com/baokms/baokms/api/report"
+	"github.com/baokms/baokms/internal/apiserver/encryptionconfig"
 	"github.com/baokms/baokms/internal/evidence"
 	"github.com/baokms/baokms/internal/health"
+	"github.com/baokms/baokms/internal/install/transition"
 	"github.com/baokms/baokms/internal/rewrite"
 )
 
 // rewriteRate is the default of the rewrite command, in objects per second.
 const rewriteRate = 500
 
-// findUnreadable scans etcd for the resources that have objects which are unreadable in a stage.
-func (i *installer) findUnreadable(ctx context.Context, stage Stage) (resources []string, objects int64, err error) {
-	scan, err := i.etcd.scanMember(ctx, i.etcd.Endpoints()[0], i.spec.finalConfig)
-	if err != nil {
-		return nil, 0, err
-	}
-	counts := i.spec.countUnreadable(scan, stage)
-	for _, count := range counts {
-		objects += count
-	}
-	return slices.Sorted(maps.Keys(counts)), objects, nil
+// storedData is the result of a scan of one member of the datastore.
+type storedData struct {
+	// scan has a verdict for the bundle's final file.
+	scan    evidence.Evidence
+	objects []transition.Objects
+	// paths maps the resources in objects to their spelling in etcd keys.
+	paths map[string]string
+	// keys lists the keys of this provider that the live objects need.
+	keys []report.Key
 }
 
-// migrateData makes all live objects readable in StageFinal or StageOriginal.
-func (i *installer) migrateData(ctx context.Context, to Stage) error {
-	resources, objects, err := i.findUnreadable(ctx, to)
-	if err != nil || objects == 0 {
-		return err
+// readData scans the first member. All members have the same live objects.
+func (i *installer) readData(ctx context.Context) (storedData, error) {
+	return i.scanMember(ctx, i.datastore.listMembers()[0])
+}
+
+// storedFormat identifies the values that are counted together.
+type storedFormat struct{ path, prefix string }
+
+func (i *installer) scanMember(ctx context.Context, member string) (storedData, error) {
+	counts := map[storedFormat]int64{}
+	scan, err := i.datastore.scanMember(ctx, member, evidence.Options{OnLiveValue: func(path, value []byte) {
+		counts[storedFormat{string(path), string(encryptionconfig.FindPrefix(value))}]++
+	}})
+	if err != nil {
+		return storedData{}, err
 	}
+	return i.spec.newStoredData(scan, counts), nil
+}
+
+func (s *spec) newStoredData(scan evidence.Evidence, counts map[storedFormat]int64) storedData {
+	scan.Verify(s.final.config, evidence.DefaultIgnoredChecks)
+	data := storedData{scan: scan, paths: map[string]string{}}
+	for format, count := range counts {
+		if resource, isObject := evidence.FindResource(format.path, s.final.config); isObject {
+			data.objects = append(data.objects, transition.Objects{Resource: resource.String(), Prefix: format.prefix, Count: count})
+			data.paths[resource.String()] = format.path
+		}
+	}
+	slices.SortFunc(data.objects, func(a, b transition.Objects) int { return strings.Compare(a.String(), b.String()) })
+	for _, usage := range scan.KeyUsage {
+		if usage.Live > 0 && s.hasProviderName(usage.ProviderName) {
+			data.keys = append(data.keys, report.Key{KeyIDHash: usage.KeyIDHash, TransitVersion: int(usage.TransitVersion)})
+		}
+	}
+	return data
+}
+
+// describe returns the facts for the health assessment. The planner and the scan's verdict handle plaintext.
+func (d storedData) describe() *health.StoredData { return &health.StoredData{Keys: d.keys} }
+
+func (d storedData) findPaths(objects []transition.Objects) (paths []string) {
+	for _, o := range objects {
+		paths = append(paths, d.paths[o.Resource])
+	}
+	return slices.Compact(paths)
+}
+
+func (i *installer) formatRewriteCommand(paths []string) string {
 	command := "kubectl baokms rewrite "
-	if to == StageOriginal {
+	if i.isDecrypting() {
 		command += "--allow-plaintext "
 	}
-	command += strings.Join(resources, " ")
-	return i.applyChange(fmt.Sprintf("Rewrite %d object(s): %s", objects, strings.Join(resources, ", ")), func() error {
-		if err := i.rewriteResources(ctx, resources); err != nil {
-			return fmt.Errorf("%w\nRun '%s' for details and options, then run install again", err, command)
+	return command + strings.Join(paths, " ")
+}
+
+// isDecrypting reports whether the operator has asked to store a resource in plaintext again.
+func (i *installer) isDecrypting() bool {
+	return slices.Contains(i.listRequests(), transition.ResourceRemoval)
+}
+
+// rewriteObjects makes the API server store the objects again, with its current key.
+func (i *installer) rewriteObjects(ctx context.Context, data storedData, objects []transition.Objects) error {
+	paths := data.findPaths(objects)
+	return i.applyChange("Rewrite "+transition.Describe(objects), func() error {
+		if err := i.rewriteResources(ctx, paths); err != nil {
+			return fmt.Errorf("%w\nRun '%s' for details and options, then run install again", err, i.formatRewriteCommand(paths))
 		}
-		_, remaining, err := i.findUnreadable(ctx, to)
-		if err == nil && remaining > 0 {
-			return refuse("%d object(s) were not rewritten and would become unreadable; run '%s' for details", remaining, command)
-		}
-		return err
+		return nil
 	})
 }
 
 func (i *installer) rewriteResources(ctx context.Context, names []string) error {
 	config := rest.CopyConfig(i.local.Config)
 	config.Timeout = 0 // listing large objects can exceed requestTimeout
-	rewriter, err := rewrite.New(config, rewrite.Options{Rate: rewriteRate, AllowPlaintext: i.Rollback, OnProgress: i.OnRewriteProgress})
+	rewriter, err := rewrite.New(config, rewrite.Options{Rate: rewriteRate, AllowPlaintext: i.isDecrypting(), OnProgress: i.OnRewriteProgress})
 	if err != nil {
 		return err
 	}
 	rewriter.RequireProviders(func(ctx context.Context) []health.Node {
 		return []health.Node{{Name: i.result.Node, Provider: i.readProvider(ctx)}}
 	})
-	// After a repair of the provider, the API servers need a moment to notice it.
+	// After a repair, the API servers need a moment to notice it.
 	if err := i.waitFor(ctx, func() error { return rewriter.CheckHealth(ctx) }); err != nil {
 		return err
 	}
-	status, err := i.etcd.readStatus(ctx, i.etcd.Endpoints()[0])
+	space, err := i.datastore.readSpace(ctx)
 	if err != nil {
 		return err
 	}
-	space := rewrite.Space{Size: status.DbSize, Quota: status.DbSizeQuota}
 	if space.Quota <= 0 { // etcd reports its quota since 3.6
 		space.Quota, _ = rewriter.DiscoverQuota(ctx)
 	}
@@ -99,23 +145,32 @@ func (i *installer) rewriteResources(ctx context.Context, names []string) error 
 
 var errCleanupDeclined = errors.New("the cleanup was declined")
 
-// finishInstallation removes residue from the etcd members that this node uses, and verifies them and
-// the health of the cluster.
-func (i *installer) finishInstallation(ctx context.Context) error {
-	for _, endpoint := range i.etcd.Endpoints() {
-		err := i.cleanAndVerifyMember(ctx, endpoint)
-		if errors.Is(err, errCleanupDeclined) {
+// finishInstallation removes residue from the members that this node uses, and verifies them and the
+// health of the cluster.
+func (i *installer) finishInstallation(ctx context.Context, o observation) (err error) {
+	data := o.data
+	for n, member := range i.datastore.listMembers() {
+		if n > 0 {
+			if data, err = i.scanMember(ctx, member); err != nil {
+				return err
+			}
+		}
+		if err := i.cleanAndVerifyMember(ctx, member, data.scan); errors.Is(err, errCleanupDeclined) {
 			i.result.Next = "etcd and its new backups can still contain the old data. To remove it, run the command again with --yes."
 			return nil
-		}
-		if err != nil {
+		} else if err != nil {
 			return err
 		}
 	}
-	if i.DryRun && i.result.Changed {
+	if i.isPredicting() {
 		return nil
 	}
-	if err := i.verifyHealth(ctx); err != nil || len(i.result.WaitingFor) > 0 {
+	if !i.DryRun { // other nodes may need the Lease to become healthy
+		if err := i.lease.release(ctx); err != nil {
+			return err
+		}
+	}
+	if err := i.verifyHealth(ctx, o); err != nil {
 		return err
 	}
 	i.result.Complete = true
@@ -127,32 +182,31 @@ func (i *installer) finishInstallation(ctx context.Context) error {
 	return removeFile(cleanupMarkerPath)
 }
 
-func (i *installer) cleanAndVerifyMember(ctx context.Context, endpoint string) error {
-	scan, err := i.etcd.scanMember(ctx, endpoint, i.spec.finalConfig)
+func (i *installer) cleanAndVerifyMember(ctx context.Context, member string, scan evidence.Evidence) error {
+	if !exists(cleanupMarkerPath) && scan.Verdict.Result != report.Fail {
+		return i.recordVerdict(member, scan)
+	}
+	if !i.DryRun && !i.Confirm("Compact and defragment etcd at "+member+"? The member pauses its requests, usually for seconds.") {
+		return errCleanupDeclined
+	}
+	if !i.DryRun && !i.lease.isHeld() {
+		if err := i.lease.acquire(ctx); err != nil {
+			return err
+		}
+	}
+	err := i.applyChange("Compact and defragment etcd at "+member, func() error {
+		ctx, cancel := context.WithTimeout(ctx, i.Timeout)
+		defer cancel()
+		return i.datastore.cleanMember(ctx, member, scan)
+	})
+	if err != nil || i.DryRun {
+		return err
+	}
+	data, err := i.scanMember(ctx, member)
 	if err != nil {
 		return err
 	}
-	if hasFailed(scan, evidence.CheckLive) && !(i.DryRun && i.result.Changed) {
-		return refuse("etcd contains objects that this API server cannot read; run install on every other control-plane node, "+
-			"because one may have lost its encryption flags\n%s", scan.Text())
-	}
-	if exists(cleanupMarkerPath) || scan.Verdict.Result == report.Fail {
-		if !i.DryRun && !i.Confirm("Compact and defragment etcd at "+endpoint+"? The member pauses its requests, usually for seconds.") {
-			return errCleanupDeclined
-		}
-		err := i.applyChange("Compact and defragment etcd at "+endpoint, func() error {
-			ctx, cancel := context.WithTimeout(ctx, i.Timeout)
-			defer cancel()
-			return i.etcd.cleanMember(ctx, endpoint, scan)
-		})
-		if err != nil || i.DryRun {
-			return err
-		}
-		if scan, err = i.etcd.scanMember(ctx, endpoint, i.spec.finalConfig); err != nil {
-			return err
-		}
-	}
-	return i.recordVerdict(endpoint, scan)
+	return i.recordVerdict(member, data.scan)
 }
 
 func (i *installer) recordVerdict(endpoint string, scan evidence.Evidence) error {
@@ -172,6 +226,6 @@ func (i *installer) recordVerdict(endpoint string, scan evidence.Evidence) error
 			i.Log(check.Message)
 		}
 	}
-	i.result.Verdict, i.scan = result, scan
+	i.result.Verdict = result
 	return nil
 }

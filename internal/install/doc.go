@@ -1,11 +1,7 @@
-// Package install enables or disables encryption on one kubeadm control-plane node. See
+// Package install enables, changes and disables encryption on one control-plane node. See
 // docs/design/install.md.
 //
-// The package maintains these invariants:
-//
-//   - A node never moves two stages ahead of another API server, in either direction.
-//   - A provider leaves the EncryptionConfiguration only after a scan of etcd finds no live object
-//     that needs it.
-//   - The stage is derived from the API server's files and metrics, and files are replaced
-//     atomically, so a run can be killed at any point and repeated.
+// A run repeats three phases: it observes the node, the other API servers and the stored data, lets
+// package transition decide the next step, and applies that step. Progress is never stored, and files
+// are replaced atomically, so a run can be killed at any point and repeated.
 package install

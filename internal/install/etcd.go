@@ -16,19 +16,27 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/baokms/baokms/api/report"
-	"github.com/baokms/baokms/internal/apiserver/encryptionconfig"
 	"github.com/baokms/baokms/internal/evidence"
+	"github.com/baokms/baokms/internal/rewrite"
 )
 
-// etcdClient connects to the members that this node's API server uses, with its credentials.
+// etcdClient is the datastore of an API server that uses etcd.
 type etcdClient struct {
 	*clientv3.Client
-	credentials evidence.Credentials
-	prefix      string
+	etcdSettings
 }
 
-func newEtcdClient(m *manifest) (*etcdClient, error) {
-	c := evidence.Credentials{CAFile: m.hostPath("etcd-cafile"), CertFile: m.hostPath("etcd-certfile"), KeyFile: m.hostPath("etcd-keyfile")}
+// etcdSettings holds the API server's connection settings.
+type etcdSettings struct {
+	endpoints   []string
+	credentials evidence.Credentials
+	prefix      string
+	// dataDir is that of the member on this node, or empty if there is none.
+	dataDir string
+}
+
+func newEtcdClient(s etcdSettings) (*etcdClient, error) {
+	c := s.credentials
 	tlsConfig, err := rest.TLSConfigFor(&rest.Config{
 		TLSClientConfig: rest.TLSClientConfig{CAFile: c.CAFile, CertFile: c.CertFile, KeyFile: c.KeyFile},
 	})
@@ -36,7 +44,7 @@ func newEtcdClient(m *manifest) (*etcdClient, error) {
 		return nil, fmt.Errorf("loading the API server's etcd credentials: %w", err)
 	}
 	client, err := clientv3.New(clientv3.Config{
-		Endpoints:   strings.Split(strings.Join(m.flagValues("etcd-servers"), ","), ","),
+		Endpoints:   s.endpoints,
 		TLS:         tlsConfig,
 		DialOptions: []grpc.DialOption{grpc.WithNoProxy()},
 		Logger:      zap.NewNop(),
@@ -44,7 +52,17 @@ func newEtcdClient(m *manifest) (*etcdClient, error) {
 	if err != nil {
 		return nil, fmt.Errorf("creating the etcd client: %w", err)
 	}
-	return &etcdClient{Client: client, credentials: c, prefix: cmp.Or(m.flag("etcd-prefix"), "/registry")}, nil
+	return &etcdClient{client, s}, nil
+}
+
+func (c *etcdClient) listMembers() []string { return c.endpoints }
+
+func (c *etcdClient) readSpace(ctx context.Context) (rewrite.Space, error) {
+	status, err := c.readStatus(ctx, c.endpoints[0])
+	if err != nil {
+		return rewrite.Space{}, err
+	}
+	return rewrite.Space{Size: status.DbSize, Quota: status.DbSizeQuota}, nil
 }
 
 func (c *etcdClient) readStatus(ctx context.Context, endpoint string) (*clientv3.StatusResponse, error) {
@@ -60,8 +78,7 @@ func (c *etcdClient) readStatus(ctx context.Context, endpoint string) (*clientv3
 	return status, nil
 }
 
-// scanMember returns the evidence of one member, with a verdict for config.
-func (c *etcdClient) scanMember(ctx context.Context, endpoint string, config *encryptionconfig.Config) (evidence.Evidence, error) {
+func (c *etcdClient) scanMember(ctx context.Context, endpoint string, options evidence.Options) (evidence.Evidence, error) {
 	status, err := c.readStatus(ctx, endpoint)
 	if err != nil {
 		return evidence.Evidence{}, err
@@ -73,11 +90,11 @@ func (c *etcdClient) scanMember(ctx context.Context, endpoint string, config *en
 	if err != nil {
 		return evidence.Evidence{}, err
 	}
-	scan, err := member.Scan(ctx, evidence.Options{Prefix: c.prefix})
+	options.Prefix = cmp.Or(c.prefix, "/registry")
+	scan, err := member.Scan(ctx, options)
 	if err != nil {
 		return evidence.Evidence{}, fmt.Errorf("scanning etcd at %s: %w", endpoint, err)
 	}
-	scan.Verify(config, evidence.DefaultIgnoredChecks)
 	return scan, nil
 }
 
@@ -106,7 +123,7 @@ func (c *etcdClient) cleanMember(ctx context.Context, endpoint string, scan evid
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(c.checkMembers(ctx), checkFreeSpace(status.DbSizeInUse, "/var/lib/etcd")); err != nil {
+	if err := errors.Join(c.checkMembers(ctx), checkFreeSpace(status.DbSizeInUse, c.dataDir)); err != nil {
 		return err
 	}
 	if hasFailed(scan, evidence.CheckRetained) {

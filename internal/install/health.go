@@ -9,8 +9,6 @@ import (
 	"time"
 
 	"github.com/baokms/baokms/api/report"
-	"github.com/baokms/baokms/internal/bundle"
-	"github.com/baokms/baokms/internal/evidence"
 	"github.com/baokms/baokms/internal/health"
 )
 
@@ -19,8 +17,8 @@ const peerTimeout = 30 * time.Second
 
 // verifyHealth returns a refusal unless the assessment is positive. It waits for that, because the
 // provider and the API servers need a moment to recover after a repair. If only other nodes are
-// unhealthy, it sets WaitingFor instead, so that a playbook continues to those nodes.
-func (i *installer) verifyHealth(ctx context.Context) error {
+// unhealthy, it returns a peerError instead, so that a playbook continues to those nodes.
+func (i *installer) verifyHealth(ctx context.Context, o observation) error {
 	checks, err := i.readStartupChecks(ctx)
 	if err = cmp.Or(err, refuseFailures("doctor", checks)); err != nil {
 		return fmt.Errorf("the installation is not healthy: %w", err)
@@ -28,8 +26,8 @@ func (i *installer) verifyHealth(ctx context.Context) error {
 	start, isWaiting := time.Now(), false
 	var fault error
 	err = i.waitFor(ctx, func() error {
-		fault = i.checkHealth(ctx, checks)
-		if _, isPeer := errors.AsType[peerError](fault); fault == nil || isPeer && time.Since(start) > peerTimeout {
+		fault = i.checkHealth(ctx, checks, o)
+		if _, isPeer := errors.AsType[peerError](fault); fault == nil || isPeer && !i.Wait && time.Since(start) > peerTimeout {
 			return nil
 		}
 		if !isWaiting {
@@ -39,8 +37,7 @@ func (i *installer) verifyHealth(ctx context.Context) error {
 		return fault
 	})
 	if peer, isPeer := errors.AsType[peerError](fault); isPeer && ctx.Err() == nil {
-		i.result.WaitingFor, i.result.Next = peer.names, fmt.Sprintf("This node is healthy, but %v.", fault)
-		return nil
+		return peerError{error: fmt.Errorf("this node is healthy, but %w", peer.error), names: peer.names}
 	}
 	if err != nil {
 		return fmt.Errorf("the installation is not healthy: %w", err)
@@ -50,8 +47,8 @@ func (i *installer) verifyHealth(ctx context.Context) error {
 
 // checkHealth returns a refusal for the most severe finding on this node, or else a peerError for that
 // on another node. Warnings are not faults.
-func (i *installer) checkHealth(ctx context.Context, startup []report.Check) error {
-	facts, peerErr := i.observe(ctx, startup)
+func (i *installer) checkHealth(ctx context.Context, startup []report.Check, o observation) error {
+	facts, peerErr := i.observeHealth(ctx, startup, o)
 	if _, isPeer := errors.AsType[peerError](peerErr); peerErr != nil && !isPeer {
 		return peerErr
 	}
@@ -62,7 +59,7 @@ func (i *installer) checkHealth(ctx context.Context, startup []report.Check) err
 		case finding.Result == report.Warn:
 		case len(finding.Nodes) > 0 && !slices.Contains(finding.Nodes, i.result.Node):
 			if peerErr == nil {
-				peerErr = peerError{fault, finding.Nodes}
+				peerErr = peerError{error: fault, names: finding.Nodes}
 			}
 		case finding.Result == report.Unknown:
 			return refuse("%w: %w", ErrVerdictUnknown, fault)
@@ -73,9 +70,9 @@ func (i *installer) checkHealth(ctx context.Context, startup []report.Check) err
 	return peerErr
 }
 
-// observe returns the facts about this node and, unless it has no API server yet, about the cluster.
+// observeHealth returns the facts about this node and, unless it has no API server yet, about the cluster.
 // If another API server does not answer, it returns the remaining facts and a peerError.
-func (i *installer) observe(ctx context.Context, startup []report.Check) (facts health.Facts, peerErr error) {
+func (i *installer) observeHealth(ctx context.Context, startup []report.Check, o observation) (facts health.Facts, peerErr error) {
 	node := health.Node{Name: i.result.Node, Startup: &health.Startup{Checks: startup}, Provider: i.readProvider(ctx)}
 	if i.local == nil {
 		if node.Provider != nil {
@@ -88,20 +85,20 @@ func (i *installer) observe(ctx context.Context, startup []report.Check) (facts 
 		return facts, local.Err
 	}
 	local.Startup, local.Provider = node.Startup, node.Provider
-	facts = health.Facts{Nodes: []health.Node{local.Node}, ConfigurationHash: i.spec.hashStage(StageFinal), Data: i.spec.describeData(i.scan)}
-	peers, err := i.connectPeers(ctx)
+	facts = health.Facts{Nodes: []health.Node{local.Node}, ConfigurationHash: i.spec.final.config.Hash(), Data: o.data.describe()}
+	peers, err := i.connectPeers(ctx, i.local.Server)
 	if err != nil {
 		return facts, err
 	}
 	for _, peer := range peers {
-		o := peer.Observe(ctx)
+		observed := peer.Observe(ctx)
 		switch {
-		case o.Err != nil:
-			peerErr = peerError{fmt.Errorf("the installer cannot check the API server on %s: %w", peer.Name, o.Err), []string{peer.Name}}
-		case o.Metrics.ConfigurationHash == i.spec.hashStage(StageEncrypt):
-			o.Metrics = nil // the stage is compatible, and the next run on that node checks its metrics
+		case observed.Err != nil:
+			peerErr = newUnreachableError(peer.Name, observed.Err)
+		case observed.Metrics.ConfigurationHash != facts.ConfigurationHash && o.cluster.hasLoaded(peer.Name, observed.Metrics.ConfigurationHash):
+			observed.Metrics = nil // the planner found the file compatible, and the next run on that node checks its metrics
 		}
-		facts.Nodes = append(facts.Nodes, o.Node)
+		facts.Nodes = append(facts.Nodes, observed.Node)
 	}
 	return facts, peerErr
 }
@@ -124,21 +121,4 @@ func (i *installer) readProvider(ctx context.Context) *health.Provider {
 		return nil
 	}
 	return health.NewProvider(r)
-}
-
-// hashStage returns the hash that an API server reports in a stage after StageOriginal.
-func (s *spec) hashStage(stage Stage) string {
-	return "sha256:" + bundle.Checksum(s.File(stageFiles[stage]).Content)
-}
-
-// describeData returns the keys of this provider that the live objects need. The scan has passed
-// verification, so it found no plaintext.
-func (s *spec) describeData(scan evidence.Evidence) *health.StoredData {
-	data := &health.StoredData{}
-	for _, usage := range scan.KeyUsage {
-		if usage.Live > 0 && slices.Contains(s.providerNames, usage.ProviderName) {
-			data.Keys = append(data.Keys, report.Key{KeyIDHash: usage.KeyIDHash, TransitVersion: int(usage.TransitVersion)})
-		}
-	}
-	return data
 }

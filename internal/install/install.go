@@ -1,6 +1,7 @@
 package install
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,9 +14,11 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 
 	"github.com/baokms/baokms/api/report"
+	"github.com/baokms/baokms/internal/apiserver/probe"
 	"github.com/baokms/baokms/internal/bundle"
-	"github.com/baokms/baokms/internal/evidence"
+	"github.com/baokms/baokms/internal/install/transition"
 	"github.com/baokms/baokms/internal/rewrite"
+	"github.com/baokms/baokms/internal/text"
 )
 
 const (
@@ -27,15 +30,20 @@ const (
 type Options struct {
 	// Bundle is the node's bundle, or nil to use the one that an earlier run saved.
 	Bundle *bundle.Bundle
-	// Kubeconfig is the path of an administrator's kubeconfig. Its server address is ignored.
+	// Kubeconfig is the path of an administrator's kubeconfig, or empty for the platform's. Its server
+	// address is used only to find the peers while this node's API server is down.
 	Kubeconfig string
 	// NodeName is an additional name by which the bundle may refer to this node.
 	NodeName string
-	// Timeout limits each wait for the provider, the API server or etcd.
+	// Timeout limits each wait for the provider, the API server or etcd, and for progress on other nodes.
 	Timeout time.Duration
+	// Wait continues as the other nodes catch up, instead of returning Result.WaitingFor at once.
+	Wait bool
+	// Allowed lists the operator's explicit requests.
+	Allowed []transition.Request
 	// DryRun logs the steps without performing them.
 	DryRun bool
-	// Rollback moves toward StageOriginal instead of StageFinal.
+	// Rollback returns to the encryption from before the installation.
 	Rollback bool
 	// IgnoreOwner allows changes to a kubeadm configuration that another tool manages.
 	IgnoreOwner bool
@@ -51,7 +59,8 @@ type Options struct {
 // Result is the outcome of a run. In a dry run, Stage and Changed are predictions.
 type Result struct {
 	Node    string `json:"node"`
-	Stage   Stage  `json:"stage"`
+	// Stage is the lowest one among the bundle's resources.
+	Stage   transition.Stage  `json:"stage"`
 	Changed bool   `json:"changed"`
 	// Complete is true if this node needs no further run.
 	Complete bool `json:"complete"`
@@ -84,20 +93,28 @@ type installer struct {
 	Options
 	spec         *spec
 	saved        *bundle.Bundle // the bundle of the last successful provider installation, or nil
+	platform     platform
 	providerPath string
 	result       Result
-	plannedSteps []string // the steps that a dry run has logged
-	hasResumed   bool     // whether the run found an interrupted change
+	logged       []string // the warnings, and the steps of a dry run, which are logged only once
+	hasAdvanced  bool     // whether the run has applied or resumed a step
 
-	// These fields are nil on a node without an API server.
-	manifest *manifest
-	local    *server
-	etcd     *etcdClient
-	scan     evidence.Evidence // the last scan that passed verification
+	// These fields are unset on a node without an API server.
+	apiServer *apiServer
+	goal      configFile
+	goalPath  string // where the API server reads goal
+	local     *server
+	endpoint  *probe.Server // the server in the kubeconfig
+	lease     *lease
+	datastore datastore
+	// hasPredictedSettings is true once a dry run has skipped adding the settings.
+	hasPredictedSettings bool
+	// lastSeen is the summary of the peers on which the last decision was based.
+	lastSeen string
 }
 
-// Run moves this node by one stage, or through all stages if it has the only API server. It requires
-// root on Linux. Waiting for other nodes is not an error; see Result.WaitingFor.
+// Run moves this node toward its goal as far as is safe. It requires root on Linux. Waiting for other
+// nodes is not an error; see Result.WaitingFor.
 func Run(ctx context.Context, o Options) (Result, error) {
 	if runtime.GOOS != "linux" || os.Geteuid() != 0 {
 		return Result{}, refuse("install changes the machine that it runs on; run it as root on a control-plane node")
@@ -118,6 +135,9 @@ func (i *installer) reconcileNode(ctx context.Context) (err error) {
 	if err := i.loadBundle(); err != nil {
 		return err
 	}
+	if i.platform, err = i.newPlatform(); err != nil {
+		return err
+	}
 	if err := i.identifyNode(); err != nil {
 		return err
 	}
@@ -127,258 +147,150 @@ func (i *installer) reconcileNode(ctx context.Context) (err error) {
 	if i.Rollback && !i.DryRun && !i.Confirm("Roll back? Data will be stored as before the installation, possibly in plaintext.") {
 		return refuse("the rollback was not confirmed; pass --yes to confirm it without a terminal")
 	}
-	if !exists(manifestPath) {
-		return i.prepareNewNode(ctx)
-	}
-	if i.result.Stage, err = i.readStage(); err != nil {
+	if i.apiServer, err = i.platform.readAPIServer(); err != nil {
 		return err
 	}
+	if i.apiServer == nil {
+		return i.prepareNewNode(ctx)
+	}
 	// An API server that depends on the provider may be unavailable until the provider is repaired.
-	if i.result.Stage > StageOriginal {
+	if i.isProviderNeeded() {
 		if err := i.installProvider(ctx); err != nil {
 			return err
 		}
+	}
+	if err := i.selectGoal(); err != nil {
+		return err
 	}
 	if err := i.connect(); err != nil {
 		return err
 	}
-	defer i.etcd.Close()
-	if err := i.resumeAndCheck(ctx); err != nil {
-		return err
-	}
-	return i.runWithLease(ctx, i.reconcileStages)
+	defer i.datastore.Close()
+	return i.convergeOrWait(ctx)
+}
+
+// isProviderNeeded reports whether the node already runs the provider, or its API server lists it.
+// Otherwise, the first step installs it, so that a refusal leaves the node unchanged.
+func (i *installer) isProviderNeeded() bool {
+	file, _ := readConfigFile(i.apiServer.configPath)
+	return file.layout().Uses(i.spec.socketPath) || !i.Rollback && i.saved != nil && exists(i.spec.serviceFile().Target)
 }
 
 func (i *installer) connect() error {
-	config, err := clientcmd.BuildConfigFromFlags("", i.Kubeconfig)
+	config, err := clientcmd.BuildConfigFromFlags("", cmp.Or(i.Kubeconfig, i.platform.defaultKubeconfig()))
 	if err != nil {
 		return fmt.Errorf("loading the kubeconfig: %w; set --kubeconfig", err)
 	}
-	if i.local, err = newServer(config, i.result.Node, i.manifest.localAddress()); err != nil {
+	if i.local, err = newServer(config, i.result.Node, i.apiServer.localAddress); err != nil {
 		return err
 	}
-	i.etcd, err = newEtcdClient(i.manifest)
+	if i.endpoint, err = probe.Connect(config); err != nil {
+		return err
+	}
+	i.lease = &lease{server: i.local}
+	i.datastore, err = i.platform.openDatastore()
 	return err
 }
 
-// resumeAndCheck finishes an interrupted change and verifies that the cluster is supported.
-func (i *installer) resumeAndCheck(ctx context.Context) error {
-	if i.hasResumed = i.hasUnconfirmedChange(); i.hasResumed {
-		err := i.applyChange("Wait for the API server to load an interrupted change", func() error { return i.confirmOrRevert(ctx) })
-		if err != nil {
+// convergeOrWait runs converge, and reports or awaits the other nodes that block it.
+func (i *installer) convergeOrWait(ctx context.Context) error {
+	for {
+		err := i.converge(ctx)
+		// The Lease stays while the API server might still load a change.
+		if !i.DryRun && !i.hasUnconfirmedChange() {
+			if releaseErr := i.lease.release(ctx); releaseErr != nil {
+				return errors.Join(err, releaseErr)
+			}
+		}
+		blocked, isBlocked := errors.AsType[peerError](err)
+		if !isBlocked {
 			return err
 		}
-	}
-	if err := checkManifestCopies(manifestPath); err != nil {
-		return err
-	}
-	if err := i.checkLoaded(ctx); IsRefusal(err) {
-		return err
-	} else if err != nil {
-		return fmt.Errorf("checking this node's API server: %w; run the command again when it has started and loaded its files", err)
-	}
-	if err := i.spec.checkEtcdOverrides(strings.Join(i.manifest.flagValues("etcd-servers-overrides"), ",")); err != nil {
-		return err
-	}
-	return i.checkOwner(ctx)
-}
-
-// runWithLease keeps the Lease after a failure if the API server might still change its stage.
-func (i *installer) runWithLease(ctx context.Context, run func(context.Context) error) error {
-	if i.DryRun {
-		return run(ctx)
-	}
-	holder, err := i.local.acquireLease(ctx)
-	if err != nil {
-		return err
-	}
-	if holder != "" {
-		i.result.WaitingFor = []string{holder}
-		i.result.Next = fmt.Sprintf("The installer is running or was interrupted on %s; let it finish or run it there again. "+
-			"If that node no longer exists, run 'kubectl --namespace kube-system delete lease %s'.", holder, leaseName)
+		if i.Wait && !i.DryRun {
+			i.Log("Wait for " + strings.Join(blocked.names, ", ") + ": " + blocked.Error())
+			if i.waitForChange(ctx) {
+				continue
+			}
+			if ctx.Err() != nil {
+				return ctx.Err()
+			}
+		}
+		i.result.Next = text.AsSentence(blocked.Error())
+		// Without --wait, a run that has reached the next stage has done its part.
+		if i.Wait && !i.DryRun || !i.hasAdvanced || !blocked.isLagging {
+			i.result.WaitingFor = blocked.names
+		}
 		return nil
 	}
-	err = run(ctx)
-	if err != nil && (i.hasUnconfirmedChange() || i.checkLoaded(context.WithoutCancel(ctx)) != nil) {
-		return err
-	}
-	return errors.Join(err, i.local.releaseLease(ctx))
 }
 
-func (i *installer) reconcileStages(ctx context.Context) error {
-	goal, direction := StageFinal, Stage(1)
-	if i.Rollback {
-		goal, direction = StageOriginal, -1
-	} else if i.result.Stage >= StageEncrypt {
-		if err := i.updateKubeadmConfig(ctx, i.spec.settings); err != nil {
-			return err
-		}
-	}
-	if i.result.Stage == goal {
-		if err := i.recordIncompatiblePeers(ctx, goal-direction); err != nil || len(i.result.WaitingFor) > 0 {
-			return err
-		}
-	}
-	for i.result.Stage != goal {
-		peers, err := i.readPeers(ctx)
-		if err != nil {
-			return err
-		}
-		next := i.result.Stage + direction
-		lagging, err := i.spec.findLaggingPeers(i.result.Stage, next, peers)
-		if err != nil {
-			return err
-		}
-		if len(lagging) > 0 {
-			i.recordLaggingPeers(next, lagging)
-			return nil
-		}
-		if err := i.enterStage(ctx, next, peers); err != nil {
-			return err
-		}
-		if i.result.Stage = next; len(peers) > 0 && next != goal {
-			lagging, err = i.spec.findLaggingPeers(next, next+direction, peers)
-			i.result.Next = describeNextRun(lagging)
-			return err
-		}
-	}
-	if i.Rollback {
-		return i.finishRollback(ctx)
-	}
-	return i.finishInstallation(ctx)
-}
-
-// recordIncompatiblePeers sets WaitingFor unless all peers have reached the required stage. A join or
-// an upgrade can change a stage without the installer. An unreachable peer is not an error here, so
-// that a playbook continues to that node and repairs its provider.
-func (i *installer) recordIncompatiblePeers(ctx context.Context, required Stage) error {
-	peers, err := i.readPeers(ctx)
-	if peer, ok := errors.AsType[peerError](err); ok {
-		i.result.WaitingFor = peer.names
-		i.result.Next = fmt.Sprintf("This node is up to date, but the installer %v.", err)
-		return nil
-	}
-	if err != nil {
+// converge applies steps until the node has reached its goal, or returns a peerError.
+func (i *installer) converge(ctx context.Context) error {
+	if err := i.resume(ctx); err != nil {
 		return err
 	}
-	lagging, err := i.spec.findLaggingPeers(required, i.result.Stage, peers)
-	if len(lagging) > 0 {
-		i.result.WaitingFor = lagging
-		i.result.Next = "The API servers cannot read each other's writes. " + describeNextRun(lagging)
+	o, err := i.observe(ctx)
+	for previous := (transition.Step{}); err == nil; {
+		var step transition.Step
+		if step, err = transition.Decide(o.Facts); err != nil {
+			return refusal{err}
+		}
+		var isFresh bool
+		if isFresh, err = i.prepareStep(ctx, o, step); err != nil {
+			return err
+		}
+		switch {
+		case !isFresh:
+			o, err = i.observe(ctx)
+			continue
+		case step.Action == transition.Wait:
+			return o.explainWait(step)
+		case step.Action == transition.Done && i.Rollback:
+			i.deleteLayouts(ctx, o)
+			return i.finishRollback(ctx)
+		case step.Action == transition.Done:
+			i.deleteLayouts(ctx, o)
+			return i.finishInstallation(ctx, o)
+		case step.Action == previous.Action && step.Layout.Equal(previous.Layout):
+			return i.explainRepetition(o, step)
+		}
+		if err := i.applyStep(ctx, o, step); err != nil {
+			return err
+		}
+		previous, i.hasAdvanced = step, true
+		if i.DryRun {
+			o.Facts, i.result.Stage = o.Predict(step), step.Layout.Stage(i.spec.final.layout())
+		} else {
+			o, err = i.observe(ctx)
+		}
 	}
 	return err
-}
-
-func (i *installer) recordLaggingPeers(next Stage, lagging []string) {
-	if i.hasResumed { // finishing the interrupted stage was this run's task
-		i.result.Next = describeNextRun(lagging)
-		return
-	}
-	i.result.WaitingFor = lagging
-	i.result.Next = fmt.Sprintf("Stage %d is not safe yet. Run the command on %s first.", next, strings.Join(lagging, ", "))
-}
-
-func describeNextRun(lagging []string) string {
-	if len(lagging) == 0 {
-		return "All API servers have reached this stage. Run the command again on each node."
-	}
-	return "Run the command on " + strings.Join(lagging, ", ") + "."
-}
-
-// enterStage moves the API server to an adjacent stage.
-func (i *installer) enterStage(ctx context.Context, to Stage, peers []serverState) (err error) {
-	if err := checkRestartSpace(); err != nil {
-		return err
-	}
-	if to == StageOriginal {
-		return i.restoreOriginal(ctx)
-	}
-	if i.result.Stage == StageOriginal {
-		if err := i.installProvider(ctx); err != nil {
-			return err
-		}
-	}
-	if err := i.checkProvider(ctx); err != nil {
-		return err
-	}
-	switch {
-	case i.Rollback:
-	case to == StageDecrypt && i.spec.MigrateFromSHA256 != "":
-		err = i.applyChange("Save the current encryption settings for a rollback", i.saveOriginal)
-	case to == StageEncrypt:
-		err = i.prepareEncryption(ctx, peers)
-	case to == StageFinal:
-		if err = i.migrateData(ctx, to); err == nil && !i.DryRun {
-			err = writeState(cleanupMarkerPath, nil)
-		}
-	}
-	if err != nil {
-		return err
-	}
-	return i.switchAPIServer(ctx, to, i.spec.settings, i.spec.File(stageFiles[to]).Content)
-}
-
-// prepareEncryption updates kubeadm's configuration now that every node has the files it refers to.
-func (i *installer) prepareEncryption(ctx context.Context, peers []serverState) error {
-	local, err := i.local.readState(ctx)
-	if err != nil {
-		return err
-	}
-	if err := checkSameKeys(local, peers); err != nil {
-		return err
-	}
-	return i.updateKubeadmConfig(ctx, i.spec.settings)
-}
-
-func (i *installer) restoreOriginal(ctx context.Context) error {
-	restored, config, err := i.loadOriginal()
-	if err == nil && config == nil {
-		err = i.checkOriginalFile(restored)
-	}
-	if err != nil {
-		return err
-	}
-	if err := i.migrateData(ctx, StageOriginal); err != nil {
-		return err
-	}
-	if err := i.updateKubeadmConfig(ctx, restored); err != nil {
-		return err
-	}
-	return i.switchAPIServer(ctx, StageOriginal, restored, config)
 }
 
 // finishRollback removes the provider from a node whose API server does not use it.
 func (i *installer) finishRollback(ctx context.Context) error {
-	// The API server is also in StageOriginal if it lost its flags.
-	if i.manifest != nil && !i.result.Changed {
-		if _, objects, err := i.findUnreadable(ctx, StageOriginal); err != nil {
-			return err
-		} else if objects > 0 {
-			return refuse("%d object(s) in etcd still need this provider; run install without --rollback first", objects)
-		}
-	}
 	if err := i.removeProvider(ctx); err != nil {
 		return err
 	}
-	if path := i.spec.configPath; exists(path) && (i.manifest == nil || i.spec.MigrateFromSHA256 == "") {
-		if err := i.applyChange("Remove "+path, func() error { return removeFile(path) }); err != nil {
+	if path := i.spec.configPath; exists(path) && i.goalPath != path {
+		if err := i.applyChange("Remove "+path, func() error { return errors.Join(removeFile(path), removeFile(originalFlagsPath)) }); err != nil {
 			return err
 		}
 	}
-	i.result.Complete = !i.DryRun || !i.result.Changed
+	i.result.Complete = !i.isPredicting()
 	i.result.Next = "Keep the Transit key and the provider's configuration and state for as long as an etcd backup needs them."
 	return nil
 }
+
+// isPredicting reports whether a dry run has skipped a change, on which later checks would depend.
+func (i *installer) isPredicting() bool { return i.DryRun && i.result.Changed }
 
 // applyChange logs a step and performs it, unless this is a dry run. An error names the step.
 func (i *installer) applyChange(description string, apply func() error) error {
 	i.result.Changed = true
 	if i.DryRun {
-		// Later stages find the same work to do, because a dry run does not perform it.
-		if !slices.Contains(i.plannedSteps, description) {
-			i.plannedSteps = append(i.plannedSteps, description)
-			i.Log("[dry run] " + description)
-		}
+		// Later steps find the same work to do, because a dry run does not perform it.
+		i.logOnce("[dry run] " + description)
 		return nil
 	}
 	i.Log(description)
@@ -386,6 +298,13 @@ func (i *installer) applyChange(description string, apply func() error) error {
 		return fmt.Errorf("step %q failed: %w", description, err)
 	}
 	return nil
+}
+
+func (i *installer) logOnce(line string) {
+	if !slices.Contains(i.logged, line) {
+		i.logged = append(i.logged, line)
+		i.Log(line)
+	}
 }
 
 // waitFor repeats check until it succeeds. After the timeout, it returns the last error.

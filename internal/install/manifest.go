@@ -11,9 +11,8 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/utils/ptr"
 	"sigs.k8s.io/yaml"
-
-	"github.com/baokms/baokms/internal/bundle"
 )
 
 const (
@@ -24,32 +23,37 @@ const (
 
 var errNoContainer = errors.New("the pod has no kube-apiserver container")
 
-// manifest is kube-apiserver's static pod manifest.
+// manifest is the static pod manifest of kube-apiserver or etcd.
 type manifest struct {
 	content   []byte
 	container corev1.Container
-	volumes   []corev1.Volume
+	pod       corev1.PodSpec
 }
 
-func readManifest(path string) (*manifest, error) {
+func readManifest(path string) (*manifest, error) { return readComponent(path, apiServerName) }
+
+func parseManifest(content []byte) (*manifest, error) { return parseComponent(content, apiServerName) }
+
+// readComponent reads the manifest of the control-plane component whose container has the given name.
+func readComponent(path, name string) (*manifest, error) {
 	content, err := os.ReadFile(path)
 	if err != nil {
 		return nil, err
 	}
-	m, err := parseManifest(content)
+	m, err := parseComponent(content, name)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
 	return m, nil
 }
 
-func parseManifest(content []byte) (*manifest, error) {
+func parseComponent(content []byte, name string) (*manifest, error) {
 	var pod corev1.Pod
 	if err := yaml.Unmarshal(content, &pod); err != nil {
 		return nil, err
 	}
 	for _, container := range pod.Spec.Containers {
-		if container.Name != apiServerName {
+		if container.Name != name {
 			continue
 		}
 		// A flag's value in a separate argument would be overlooked.
@@ -58,7 +62,7 @@ func parseManifest(content []byte) (*manifest, error) {
 				return nil, refuse("the argument %q is not a flag; write each flag as --name=value", arg)
 			}
 		}
-		return &manifest{content: content, container: container, volumes: pod.Spec.Volumes}, nil
+		return &manifest{content: content, container: container, pod: pod.Spec}, nil
 	}
 	return nil, errNoContainer
 }
@@ -111,7 +115,7 @@ func (m *manifest) hostPath(flag string) string {
 		if err != nil || !filepath.IsLocal(relative) || len(mount.MountPath) < longest {
 			continue
 		}
-		for _, v := range m.volumes {
+		for _, v := range m.pod.Volumes {
 			if v.Name == mount.Name && v.HostPath != nil {
 				resolved, longest = filepath.Join(v.HostPath.Path, mount.SubPath, relative), len(mount.MountPath)
 			}
@@ -135,16 +139,23 @@ func (m *manifest) localAddress() string {
 	return net.JoinHostPort(host, m.port())
 }
 
-// readConfigChecksum returns the checksum of the EncryptionConfiguration that the manifest refers
-// to, or "" if there is none.
-func (m *manifest) readConfigChecksum() (string, error) {
-	path := m.hostPath(configFlag)
-	if path == "" {
-		return "", nil
+// listGroups returns the group IDs of a container that does not run as root, or nil.
+func (m *manifest) listGroups() []int64 {
+	pod := ptr.Deref(m.pod.SecurityContext, corev1.PodSecurityContext{})
+	container := ptr.Deref(m.container.SecurityContext, corev1.SecurityContext{})
+	if ptr.Deref(cmp.Or(container.RunAsUser, pod.RunAsUser), 0) == 0 {
+		return nil
 	}
-	content, err := os.ReadFile(path)
-	if err != nil {
-		return "", fmt.Errorf("reading the API server's EncryptionConfiguration: %w", err)
+	groups := append([]int64{ptr.Deref(cmp.Or(container.RunAsGroup, pod.RunAsGroup), 0)}, pod.SupplementalGroups...)
+	if pod.FSGroup != nil {
+		groups = append(groups, *pod.FSGroup)
 	}
-	return bundle.Checksum(content), nil
+	return groups
+}
+
+// hasOtherImage reports whether both files are manifests of the API server, with different images.
+func hasOtherImage(path, otherPath string) bool {
+	m, err := readManifest(path)
+	other, otherErr := readManifest(otherPath)
+	return err == nil && otherErr == nil && m.container.Image != other.container.Image
 }

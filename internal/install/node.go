@@ -1,6 +1,7 @@
 package install
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
 	"encoding/pem"
@@ -16,6 +17,7 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 
 	"github.com/baokms/baokms/internal/bundle"
+	"github.com/baokms/baokms/internal/install/transition"
 )
 
 // The installer's files on the node.
@@ -25,6 +27,8 @@ const (
 	// cleanupMarkerPath exists while etcd awaits defragmentation. A scan cannot replace it, because
 	// partly overwritten plaintext is indistinguishable from other fragments.
 	cleanupMarkerPath = stateDir + "/cleanup-pending"
+	// originalFlagsPath holds the API server's encryption flags from before the installation, if it had any.
+	originalFlagsPath = stateDir + "/original-flags.json"
 	nodeLockPath      = "/run/baokms-install.lock"
 )
 
@@ -46,18 +50,31 @@ func lockNode() (*os.File, error) {
 	return file, nil
 }
 
-// loadBundle sets i.spec and i.saved.
+// loadBundle sets i.spec and i.saved, and refuses a bundle that cannot follow the installed one.
 func (i *installer) loadBundle() (err error) {
 	i.saved, err = bundle.ReadFile(savedBundlePath)
 	switch {
-	case i.Bundle != nil:
-		i.spec, err = newSpec(i.Bundle)
-	case errors.Is(err, fs.ErrNotExist):
-		err = refuse("no bundle is installed on this node; pass the node's archive from 'kubectl baokms init'")
-	case err == nil:
-		i.spec, err = newSpec(i.saved)
+	case i.Bundle == nil && errors.Is(err, fs.ErrNotExist):
+		return refuse("no bundle is installed on this node; pass the node's archive from 'kubectl baokms init'")
+	case i.Bundle == nil && err != nil:
+		return err
 	}
-	return err
+	if i.spec, err = newSpec(cmp.Or(i.Bundle, i.saved)); err != nil || i.saved == nil {
+		return err
+	}
+	// After a rollback, the saved bundle only serves older backups.
+	installed, err := newSpec(i.saved)
+	if err != nil || !exists(installed.serviceFile().Target) {
+		return nil //nolint:nilerr // The new bundle replaces a damaged one.
+	}
+	if err := i.spec.checkSuccessor(installed, i.Allowed); err != nil {
+		return err
+	}
+	// Without the old keys, a rollback must not return to their file.
+	if installed.replaced.config != nil && i.spec.replaced.config == nil && exists(originalFlagsPath) {
+		return i.applyChange("Remove "+originalFlagsPath, func() error { return removeFile(originalFlagsPath) })
+	}
+	return nil
 }
 
 // identifyNode sets the node's name and verifies that a new bundle is meant for this node.
@@ -99,36 +116,40 @@ func readKubeletName() string {
 	return strings.TrimPrefix(certificate.Subject.CommonName, "system:node:")
 }
 
-// prepareNewNode handles a node without an API server, before kubeadm init or kubeadm join.
-func (i *installer) prepareNewNode(ctx context.Context) error {
-	final := *i.spec.File(bundle.FinalFile)
-	switch {
-	case exists("/var/lib/rancher/k3s/server") || exists("/var/lib/rancher/rke2/server"):
-		return refuse("k3s or RKE2 manages this node's API server; follow docs/install/k3s.md")
-	case exists(kubeletKubeconfig) || exists("/var/lib/etcd/member"):
-		return refuse("this node belongs to a cluster, but %s is missing; use a control-plane node, or restore the manifest", manifestPath)
-	case exists(final.Target) && !isInstalled(final):
-		return refuse("%s belongs to an earlier installation; restore %s, or move the file away if the node was reset", final.Target, manifestPath)
-	case i.Rollback:
+// prepareNewNode handles a node without an API server, before it creates or joins a cluster.
+func (i *installer) prepareNewNode(ctx context.Context) (err error) {
+	if i.Rollback {
 		return i.finishRollback(ctx)
-	case i.spec.Instance > 1 && !exists(filepath.Dir(i.spec.socketPath)):
+	}
+	// The node may have been reset, or its API server may only have been stopped.
+	if earlier, err := readConfigFile(i.spec.configPath); err == nil {
+		facts := i.spec.newFacts(i.spec.final, i.Allowed)
+		facts.Current = earlier.layout()
+		if err := facts.CheckRequests(); err != nil {
+			return refuse("%s belongs to an earlier installation: %w", i.spec.configPath, err)
+		}
+	}
+	if err := i.spec.checkResourceNames(); err != nil {
+		return err
+	}
+	if i.spec.Instance > 1 && !exists(filepath.Dir(i.spec.socketPath)) {
 		return refuse("a bundle from a key migration needs the first provider's directories; install the provider's package, " +
 			"or copy openbao-kms.conf in /etc/sysusers.d and /etc/tmpfiles.d from another control-plane node and reboot")
 	}
 	if err := i.installProvider(ctx); err != nil {
 		return err
 	}
-	if err := i.installFile(final, writeFile); err != nil {
+	if err := i.installFile(*i.spec.File(bundle.FinalFile), writeFile); err != nil {
 		return err
 	}
-	if !i.DryRun || !i.result.Changed {
-		if err := i.verifyHealth(ctx); err != nil {
+	if i.result.Next, err = i.platform.prepareFirstBoot(); err != nil {
+		return err
+	}
+	if !i.isPredicting() {
+		if err := i.verifyHealth(ctx, observation{}); err != nil {
 			return err
 		}
 	}
-	i.result.Stage, i.result.FirstBoot = StageFinal, true
-	i.result.Complete = !i.DryRun || !i.result.Changed
-	i.result.Next = "Run 'kubeadm join --control-plane' to add the node to an encrypted cluster. " +
-		"For a new cluster, add " + bundle.KubeadmFile + " from the bundle to the ClusterConfiguration, then run 'kubeadm init'."
+	i.result.Stage, i.result.FirstBoot, i.result.Complete = transition.StageFinal, true, !i.isPredicting()
 	return nil
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	utilyaml "k8s.io/apimachinery/pkg/util/yaml"
 	"sigs.k8s.io/yaml"
@@ -69,13 +70,25 @@ func editYAML(content []byte, edit func(object) error) ([]byte, error) {
 // applyToKubeadmConfig merges the settings into a ClusterConfiguration. It does not change one that
 // only lacks markerVolume, because some tools that own the configuration cannot express that volume.
 func (s settings) applyToKubeadmConfig(content []byte) ([]byte, error) {
-	required := s
-	required.Volumes = slices.DeleteFunc(slices.Clone(s.Volumes), func(v volume) bool { return v.Name == markerVolume })
-	merged, err := required.mergeIntoKubeadmConfig(content)
+	merged, err := s.withoutMarker().mergeIntoKubeadmConfig(content)
 	if err != nil || bytes.Equal(merged, content) && !bytes.Contains(content, []byte(markerVolume)) {
 		return merged, err
 	}
 	return s.mergeIntoKubeadmConfig(content)
+}
+
+func (s settings) withoutMarker() settings {
+	s.Volumes = slices.DeleteFunc(slices.Clone(s.Volumes), func(v volume) bool { return v.Name == markerVolume })
+	return s
+}
+
+// isAppliedTo reports whether a manifest has the flags, and every volume that the provider needs.
+func (s settings) isAppliedTo(m *manifest) bool {
+	lacksFlag := func(arg argument) bool { return m.flag(arg.Name) != arg.Value }
+	lacksVolume := func(v volume) bool {
+		return !slices.ContainsFunc(m.container.VolumeMounts, func(mount corev1.VolumeMount) bool { return mount.MountPath == v.MountPath })
+	}
+	return !slices.ContainsFunc(s.Args, lacksFlag) && !slices.ContainsFunc(s.withoutMarker().Volumes, lacksVolume)
 }
 
 func (s settings) mergeIntoKubeadmConfig(content []byte) ([]byte, error) {

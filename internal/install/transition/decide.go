@@ -92,7 +92,7 @@ type UnreadableError struct{ Objects []Objects }
 
 func (e *UnreadableError) Error() string {
 	return "neither the API server's EncryptionConfiguration nor the bundle has a key for these objects: " +
-		strings.Join(describe(e.Objects), ", ") + "; use this cluster's newest bundle, add the key to the " +
+		Describe(e.Objects) + "; use this cluster's newest bundle, add the key to the " +
 		"EncryptionConfiguration again, or delete the objects from etcd if their key is lost"
 }
 
@@ -221,7 +221,7 @@ func newUnreadableError(objects []Objects) error {
 	if len(encrypted) > 0 {
 		return &UnreadableError{encrypted}
 	}
-	return &RequestError{Request: Identity, Affected: describe(objects)}
+	return &RequestError{Request: Identity, Affected: []string{Describe(objects)}}
 }
 
 // replaceMissingFile handles an API server that cannot start, such as that of a node that joined before
@@ -260,7 +260,7 @@ func (f Facts) replaceMissingFile() (Step, error) {
 
 // Predict returns the facts after a step, if nothing else changes.
 func (f Facts) Predict(step Step) Facts {
-	f.Current, f.LacksSettings, f.HasGoalFile = step.Layout, false, step.Action == RemoveKeys
+	f.Current, f.LacksSettings, f.HasGoalFile = step.Layout, false, step.Layout.Equal(f.Goal)
 	f.Data = slices.Clone(f.Data)
 	for i, o := range f.Data {
 		if step.Action == Rewrite && slices.Contains(step.Objects, o) {
@@ -270,9 +270,11 @@ func (f Facts) Predict(step Step) Facts {
 	return f
 }
 
-func describe(objects []Objects) (descriptions []string) {
+// Describe returns a list such as "configmaps (2), secrets (12)".
+func Describe(objects []Objects) string {
+	var descriptions []string
 	for _, o := range objects {
 		descriptions = append(descriptions, o.String())
 	}
-	return descriptions
+	return strings.Join(descriptions, ", ")
 }

@@ -1,6 +1,7 @@
 package transition
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 
@@ -95,6 +96,9 @@ func (l Layout) WritesWith(material string) bool {
 	return slices.ContainsFunc(listResources(l), func(r string) bool { return l.writer(r).Material == material })
 }
 
+// ListResources returns the sorted names of the resources and wildcards.
+func (l Layout) ListResources() []string { return listResources(l) }
+
 // listResources returns the sorted names in any of the layouts. Resources that match the same of these
 // names have the same keys in each layout, so a comparison needs no other names.
 func listResources(layouts ...Layout) (names []string) {
@@ -124,6 +128,16 @@ const (
 	StageEncrypt
 	StageFinal
 )
+
+// Description returns a sentence such as "Stage 2 of 3: the API server encrypts new data."
+func (s Stage) Description() string {
+	return fmt.Sprintf("Stage %d of %d: the API server %s.", s, StageFinal, [...]string{
+		StageOriginal: "does not use this provider for all of the bundle's resources",
+		StageDecrypt:  "can decrypt with this provider, but does not encrypt all resources with it",
+		StageEncrypt:  "encrypts new data",
+		StageFinal:    "reads only data that this provider encrypted",
+	}[s])
+}
 
 // Stage returns the lowest stage among the resources that final encrypts.
 func (l Layout) Stage(final Layout) Stage {

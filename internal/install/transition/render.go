@@ -80,6 +80,12 @@ func findSource(k key, sources []*encryptionconfig.Config) (*yaml.Node, error) {
 // repeats them in several rules, whose providers the API server concatenates.
 func (l Layout) arrangeRules() (rules []rule, err error) {
 	remaining := maps.Clone(l)
+	// A rule cannot list both a wildcard and a name that it matches.
+	for _, resource := range listResources(l) {
+		if delete(remaining, resource); len(remaining) == 0 || !remaining.Equal(l) {
+			remaining[resource] = l[resource]
+		}
+	}
 	for len(remaining) > 0 {
 		r, found := remaining.findFirstRule()
 		if !found {

@@ -1,0 +1,143 @@
+package install
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/baokms/baokms/internal/install/transition"
+)
+
+// prepareStep establishes and checks the conditions of a step. It returns false if it had to wait or
+// to take the Lease, after which the step must be decided again.
+func (i *installer) prepareStep(ctx context.Context, o observation, step transition.Step) (isFresh bool, err error) {
+	isRepair := step.Action == transition.Repair || o.Current == nil
+	// A file that the running API server has yet to load could be invalid, and is not overwritten.
+	needsAPIServer := !isRepair && (step.Action != transition.AddKeys || o.local.err == nil)
+	if needsAPIServer && !o.isSettled() && !i.isPredicting() {
+		return false, i.waitUntilSettled(ctx, o)
+	}
+	if !isRepair {
+		if err := i.predictStep(ctx, o, step); err != nil {
+			return false, err
+		}
+	}
+	if i.DryRun {
+		return true, nil
+	}
+	if o.local.err == nil && len(o.Peers) > 0 && o.file.config != nil && !o.HasGoalFile {
+		// The peers can also proceed without this node's description, only later.
+		if err := i.local.publishLayout(ctx, o.file); err != nil && !isRepair {
+			i.logOnce("Warning: " + err.Error())
+		}
+	}
+	// Restarting an API server that serves no requests cannot cause an outage.
+	restarts := (isRepair || step.Action == transition.AddKeys) && step.Action != transition.Wait && !i.apiServer.hasSettings
+	if !i.lease.isHeld() && (step.Action.NeedsLock() || restarts && i.local.checkReady(ctx) == nil) {
+		return false, i.lease.acquire(ctx)
+	}
+	return true, nil
+}
+
+// applyStep performs a step that changes the API server or the stored data.
+func (i *installer) applyStep(ctx context.Context, o observation, step transition.Step) error {
+	if step.Action == transition.Rewrite {
+		return i.rewriteObjects(ctx, o.data, step.Objects)
+	}
+	if err := checkRestartSpace(); err != nil {
+		return err
+	}
+	if step.Action == transition.RemoveKeys && i.goalPath != i.spec.configPath {
+		return i.removeSettings(ctx)
+	}
+	content, err := i.spec.renderLayout(step.Layout, o.file, i.goal)
+	if err != nil {
+		return err
+	}
+	if step.Layout.Uses(i.spec.socketPath) {
+		if err := i.prepareProvider(ctx, o, step); err != nil {
+			return err
+		}
+	}
+	if !i.Rollback && !i.DryRun && step.Action == transition.RemoveKeys && !step.Layout.Equal(o.Current) {
+		if err := writeState(cleanupMarkerPath, nil); err != nil {
+			return err
+		}
+	}
+	return i.switchAPIServer(ctx, describeChange(o.Current, step.Layout), content)
+}
+
+// prepareProvider makes sure that the API server can rely on the provider after a step.
+func (i *installer) prepareProvider(ctx context.Context, o observation, step transition.Step) error {
+	if !i.isProviderNeeded() && !i.isPredicting() || i.DryRun && !o.Current.Uses(i.spec.socketPath) {
+		if err := i.installProvider(ctx); err != nil {
+			return err
+		}
+	}
+	if err := i.checkProvider(ctx); err != nil {
+		return err
+	}
+	switch {
+	case i.Rollback && step.Action != transition.Repair || !step.Layout.WritesWith(i.spec.socketPath):
+	case step.Action == transition.SwitchWriter:
+		if err := checkSameKeys(o.local, o.cluster.peers); err != nil && !i.isPredicting() {
+			return err
+		}
+		// Every node now has the files that the settings refer to.
+		return i.platform.shareSettings(ctx, true)
+	case !o.Current.WritesWith(i.spec.socketPath) && !i.isPredicting():
+		return checkKnownKey(i.readProvider(ctx), o)
+	}
+	return nil
+}
+
+// describeChange returns a text such as "secrets: write with kms-v2 prod, also read identity".
+func describeChange(from, to transition.Layout) string {
+	var parts []string
+	for _, resource := range to.ListResources() {
+		keys := to.Keys(resource)
+		if from != nil && slices.Equal(from.Keys(resource), keys) {
+			continue
+		}
+		part := fmt.Sprintf("%s: write with %s", resource, keys[0])
+		for _, key := range keys[1:] {
+			part += ", also read " + key.String()
+		}
+		parts = append(parts, part)
+	}
+	if len(parts) == 0 {
+		return "the same keys"
+	}
+	return strings.Join(parts, "; ")
+}
+
+// explainWait returns the peerError for a step that other nodes block.
+func (o observation) explainWait(step transition.Step) error {
+	if o.cluster.err != nil {
+		return fmt.Errorf("finding the other API servers: %w; run the command again when the API server is ready", o.cluster.err)
+	}
+	for _, peer := range o.cluster.peers {
+		if peer.err != nil && slices.Contains(step.WaitingFor, peer.name) {
+			return newUnreachableError(peer.name, peer.err)
+		}
+	}
+	names := strings.Join(step.WaitingFor, ", ")
+	if len(step.Objects) > 0 {
+		return peerError{error: fmt.Errorf("this API server cannot read %s; run the command on %s, which can rewrite them",
+			transition.Describe(step.Objects), names), names: step.WaitingFor}
+	}
+	err := fmt.Errorf("run the command on %s with a bundle from the same init run, and then again on this node", names)
+	return peerError{error: err, names: step.WaitingFor, isLagging: true}
+}
+
+// explainRepetition handles a step that is still necessary after it was applied.
+func (i *installer) explainRepetition(o observation, step transition.Step) error {
+	if step.Action != transition.Rewrite {
+		return errors.New("the API server's settings or its EncryptionConfiguration changed again during the run; stop whatever manages " +
+			i.platform.settingsPath() + " or " + i.spec.configPath + ", and run the command again")
+	}
+	return refuse("these objects were not rewritten and would become unreadable: %s; run '%s' for details",
+		transition.Describe(step.Objects), i.formatRewriteCommand(o.data.findPaths(step.Objects)))
+}
