@@ -83,7 +83,7 @@ func (i *installer) probeProvider(ctx context.Context) error {
 // checkProvider verifies that the API server can rely on the provider. If doctor finds no cause for
 // a failure, the provider is starting or recovering, and checkProvider waits for it.
 func (i *installer) checkProvider(ctx context.Context) error {
-	if i.DryRun && i.result.Changed || i.probeProvider(ctx) == nil {
+	if i.isPredicting() || i.probeProvider(ctx) == nil {
 		return nil
 	}
 	if err := i.runDoctor(ctx); err != nil {

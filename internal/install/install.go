@@ -58,10 +58,10 @@ type Options struct {
 
 // Result is the outcome of a run. In a dry run, Stage and Changed are predictions.
 type Result struct {
-	Node    string `json:"node"`
+	Node string `json:"node"`
 	// Stage is the lowest one among the bundle's resources.
-	Stage   transition.Stage  `json:"stage"`
-	Changed bool   `json:"changed"`
+	Stage   transition.Stage `json:"stage"`
+	Changed bool             `json:"changed"`
 	// Complete is true if this node needs no further run.
 	Complete bool `json:"complete"`
 	// FirstBoot is true if the node was prepared for kubeadm init or kubeadm join.

@@ -244,7 +244,7 @@ func (i *installer) configureAndStartProvider(ctx context.Context, files []bundl
 
 // canStartProvider is false for a static pod until kubeadm starts the kubelet.
 func (i *installer) canStartProvider() bool {
-	return i.spec.Platform == bundle.Systemd || i.manifest != nil
+	return i.spec.Platform == bundle.Systemd || i.apiServer != nil
 }
 
 func (i *installer) startProvider(ctx context.Context, restart bool) error {

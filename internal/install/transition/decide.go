@@ -1,6 +1,7 @@
 package transition
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -111,6 +112,9 @@ func Decide(f Facts) (Step, error) {
 	if unreadable := f.findUnreadable(f.Current); len(unreadable) > 0 {
 		return f.explainUnreadable(unreadable)
 	}
+	if objects := f.findStrandedPlaintext(); len(objects) > 0 {
+		return Step{Action: Rewrite, Layout: f.Current, Objects: objects}, nil
+	}
 	widened, switched := Layout{}, Layout{}
 	for _, resource := range listResources(f.Current, f.Goal) {
 		widened[resource] = appendMissing(f.Current.Keys(resource), f.Goal.Keys(resource)...)
@@ -191,8 +195,8 @@ func (f Facts) repair(l Layout) Layout {
 			}
 		}
 		// An API server that lost its flags must not go on writing what the others cannot read.
-		if wanted := f.Goal.writer(resource); slices.Contains(keys, wanted) && f.isLeftBehind(resource, keys[0], wanted) {
-			keys = appendMissing([]key{wanted}, keys...)
+		if i := slices.IndexFunc(keys, func(k key) bool { return f.isLeftBehind(resource, keys[0], k) }); i >= 0 {
+			keys = appendMissing([]key{keys[i]}, keys...)
 		}
 		repaired[resource] = keys
 	}
@@ -206,14 +210,28 @@ func (f Facts) isLeftBehind(resource string, current, wanted key) bool {
 		len(f.findPeers(func(peer Layout) bool { return !peer.has(resource, current) })) > 0
 }
 
+// findStrandedPlaintext returns the plaintext objects that a peer cannot read, and that a rewrite on this
+// node would encrypt for good. That peer waits for the rewrite, so it cannot be left until the end.
+func (f Facts) findStrandedPlaintext() []Objects {
+	return slices.DeleteFunc(slices.Clone(f.Data), func(o Objects) bool {
+		writer := f.Current.writer(o.Resource)
+		isObstacle := func(peer Layout) bool {
+			return peer == nil || !peer.has(o.Resource, writer) || peer.writer(o.Resource) == plaintext
+		}
+		return o.Prefix != "" || writer == plaintext || len(f.findPeers(isObstacle)) > 0 ||
+			len(f.findPeers(func(peer Layout) bool { return !peer.reads(o) })) == 0
+	})
+}
+
 // explainUnreadable handles objects that no repair on this node can make readable.
 func (f Facts) explainUnreadable(objects []Objects) (Step, error) {
-	// A peer that can read the objects can also rewrite them.
+	err := newUnreadableError(objects)
+	// A peer that still reads plaintext can encrypt it without a request.
 	names := f.findPeers(func(peer Layout) bool { return peer != nil && slices.ContainsFunc(objects, peer.reads) })
-	if len(names) > 0 {
+	if _, isPlaintext := errors.AsType[*RequestError](err); isPlaintext && len(names) > 0 {
 		return Step{Action: Wait, Layout: f.Current, Objects: objects, WaitingFor: names}, nil
 	}
-	return Step{}, newUnreadableError(objects)
+	return Step{}, err
 }
 
 func newUnreadableError(objects []Objects) error {
