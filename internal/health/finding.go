@@ -152,6 +152,9 @@ func (f Finding) NextStep() string {
 	return f.expand(descriptions[f.Reason.priority()].nextStep)
 }
 
+// FormatSentence turns a clause, such as the result of Message or NextStep, into a sentence.
+func FormatSentence(clause string) string { return strings.ToUpper(clause[:1]) + clause[1:] + "." }
+
 func (f Finding) expand(text string) string {
 	var on string
 	if nodes := formatList(f.Nodes); nodes != "" {

@@ -16,9 +16,9 @@ import (
 	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/apiserver/probe"
 	"github.com/baokms/baokms/internal/bundle"
+	"github.com/baokms/baokms/internal/health"
 	"github.com/baokms/baokms/internal/install/transition"
 	"github.com/baokms/baokms/internal/rewrite"
-	"github.com/baokms/baokms/internal/text"
 )
 
 const (
@@ -215,7 +215,7 @@ func (i *installer) convergeOrWait(ctx context.Context) error {
 				return ctx.Err()
 			}
 		}
-		i.result.Next = text.AsSentence(blocked.Error())
+		i.result.Next = health.FormatSentence(blocked.Error())
 		// Without --wait, a run that has reached the next stage has done its part.
 		if i.Wait && !i.DryRun || !i.hasAdvanced || !blocked.isLagging {
 			i.result.WaitingFor = blocked.names

@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"github.com/onsi/gomega"
+
+	"github.com/baokms/baokms/internal/testutil/must"
 )
 
 func TestSettingsMergeAndRevert(t *testing.T) {
@@ -39,7 +41,7 @@ spec:
   volumes: [{name: audit}, {name: kms, hostPath: {path: /kms, type: Directory}}]`},
 	} {
 		t.Run(name, func(t *testing.T) {
-			g, s := gomega.NewWithT(t), newTestSpec(t).settings
+			g, s := gomega.NewWithT(t), must.Value(newKubeadm(&installer{spec: newTestSpec()})).settings
 			g.Expect(test.apply(s, []byte(test.before))).To(gomega.MatchYAML(test.after))
 			g.Expect(test.apply(s, []byte(test.after))).To(gomega.BeEquivalentTo(test.after))
 			g.Expect(test.apply(revert, []byte(test.after))).To(gomega.MatchYAML(test.before))
@@ -54,7 +56,7 @@ kind: ClusterConfiguration
 apiServer:
   extraArgs: [{name: config-reload, value: "true"}, {name: config, value: /kms/file}]
   extraVolumes: [{name: other, hostPath: /kms, mountPath: /kms}]`)
-	gomega.NewWithT(t).Expect(newTestSpec(t).settings.applyToKubeadmConfig(config)).To(gomega.Equal(config))
+	gomega.NewWithT(t).Expect(must.Value(newKubeadm(&installer{spec: newTestSpec()})).settings.applyToKubeadmConfig(config)).To(gomega.Equal(config))
 }
 
 func TestSettingsNameTheClusterInKubeadmConfig(t *testing.T) {

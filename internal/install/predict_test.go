@@ -1,0 +1,72 @@
+package install
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/baokms/baokms/api/report"
+	"github.com/baokms/baokms/internal/health"
+	"github.com/baokms/baokms/internal/testutil/must"
+)
+
+func TestPeerWithAnotherKeyBlocksEncryption(t *testing.T) {
+	local := serverState{keyIDHashes: []string{"a", "b"}}
+	for _, keys := range [][]string{nil, {"a"}, {"a", "c"}} {
+		if checkSameKeys(local, []serverState{local, {keyIDHashes: keys}}) == nil {
+			t.Errorf("keys %v were accepted", keys)
+		}
+	}
+	must.Succeed(t, checkSameKeys(local, []serverState{local}))
+}
+
+func TestRepairRequiresAKeyOfTheCluster(t *testing.T) {
+	provider := &health.Provider{Versions: []report.Snapshot{{Key: report.Key{KeyIDHash: "a"}}}}
+	for _, c := range []struct {
+		name        string
+		observation observation
+		isRefused   bool
+	}{
+		{"nothing to compare", observation{}, false},
+		{"stored key", observation{data: storedData{keys: []report.Key{{KeyIDHash: "lost"}, {KeyIDHash: "a"}}}}, false},
+		{"other stored key", observation{data: storedData{keys: []report.Key{{KeyIDHash: "b"}}}}, true},
+		{"other key on a peer", observation{cluster: clusterState{peers: []serverState{{keyIDHashes: []string{"b"}}}}}, true},
+	} {
+		if err := checkKnownKey(provider, c.observation); IsRefusal(err) != c.isRefused {
+			t.Errorf("%s: got %v", c.name, err)
+		}
+	}
+}
+
+func TestAPIServerWithoutTheGroupIsRefused(t *testing.T) {
+	for _, c := range []struct {
+		pod, container, group string
+		isRefused             bool
+	}{
+		{"", "", "missing-group", false},
+		{"runAsUser: 999, runAsGroup: 998", "", "missing-group", true},
+		{"runAsUser: 999, runAsGroup: 998", "", "998", false},
+		{"runAsUser: 999, runAsGroup: 998", "runAsGroup: 997", "998", true},
+		{"supplementalGroups: [998]", "runAsUser: 999", "998", false},
+		{"runAsUser: 999", "runAsUser: 0", "998", false},
+	} {
+		m := must.Value(parseManifest([]byte("spec: {securityContext: {" + c.pod + "}, " +
+			"containers: [{name: kube-apiserver, securityContext: {" + c.container + "}}]}")))
+		if err := checkAccess(m.listGroups(), c.group); IsRefusal(err) != c.isRefused {
+			t.Errorf("%+v: got %v", c, err)
+		}
+	}
+}
+
+func TestEtcdDataDirectoryComesFromItsManifest(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "etcd.yaml")
+	if got := findEtcdDataDir(path); got != "/var/lib/etcd" {
+		t.Errorf("without a manifest: got %s", got)
+	}
+	must.Succeed(t, os.WriteFile(path, []byte(`spec:
+  containers: [{name: etcd, command: [etcd, --data-dir=/data/db], volumeMounts: [{name: data, mountPath: /data}]}]
+  volumes: [{name: data, hostPath: {path: /srv/etcd}}]`), 0o600))
+	if got := findEtcdDataDir(path); got != "/srv/etcd/db" {
+		t.Errorf("got %s, want /srv/etcd/db", got)
+	}
+}
