@@ -43,7 +43,7 @@ type Provider struct {
 	Name, Endpoint, SocketPath string
 
 	source *yaml.Node
-	keys   []localKey
+	keys   []*localKey // pointers, so that printing a Provider does not reveal them
 }
 
 // localKey is a key of an aescbc, aesgcm or secretbox provider.

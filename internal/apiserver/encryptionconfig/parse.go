@@ -122,12 +122,12 @@ func (p *parser) readProvider(f field) Provider {
 }
 
 // readKeys reads a provider with local keys. sizes lists the valid key sizes in bytes.
-func (p *parser) readKeys(f field, sizes ...int) (keys []localKey) {
+func (p *parser) readKeys(f field, sizes ...int) (keys []*localKey) {
 	const secretFix = "use a base64-encoded key of 32 bytes; never change a key that has encrypted data"
 	for _, element := range p.readList(p.readMapping(f, "keys")["keys"], "add a key with a name and a secret") {
 		fields := p.readMapping(element, "name", "secret")
 		name, secret := p.readRequiredString(fields["name"], "give the key a name"), p.readRequiredString(fields["secret"], secretFix)
-		keys = append(keys, localKey{name, secret})
+		keys = append(keys, &localKey{name, secret})
 		switch key, err := base64.StdEncoding.DecodeString(secret); {
 		case err != nil:
 			p.reject(fields["secret"], "is not valid base64", secretFix)

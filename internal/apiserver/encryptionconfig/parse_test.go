@@ -257,7 +257,7 @@ func TestProvidersForJoinsRulesWithTheSameName(t *testing.T) {
 	} {
 		providers, isCovered := config.ProvidersFor(ParseResource(name)), config.Covers(ParseResource(name))
 		for i := range providers {
-			providers[i].source = nil
+			providers[i].source, providers[i].keys = nil, nil
 		}
 		if !reflect.DeepEqual(providers, want.providers) || isCovered != want.isCovered {
 			t.Errorf("%s: providers = %v, covered = %v; want %v", name, providers, isCovered, want)

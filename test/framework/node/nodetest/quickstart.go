@@ -12,7 +12,7 @@ const (
 	kubeadmGuide = "install/kubeadm.md"
 
 	// maxCommands is the length of the quick start for three nodes.
-	maxCommands = 15
+	maxCommands = 8
 
 	// existingSettings must survive the installation, an upgrade and the rollback.
 	existingSettings = `apiServer:
@@ -39,6 +39,8 @@ func RunQuickStart(t *testing.T, hosts int) {
 	c.assertEncrypted("installed")
 	if hosts == 1 { // other nodes would still be recovering during the upgrade
 		c.testMissingKey()
+	} else {
+		c.testUnreachablePeer()
 	}
 
 	c.runWithClient(c.upgrade)
@@ -65,16 +67,8 @@ func (c *cluster) followQuickStart() {
 	runCommands(c.readGuide(quickStart, "verify-checksums", "extract", "init", "snapshot", "copy-binaries"))
 	// Raft encrypts only the values, so the snapshot shows the storage path of the new key.
 	c.run("tar -xzOf openbao.snap state.bin | grep -ac /policy/workload-a")
-	first, others, _ := strings.Cut(c.readGuide(quickStart, "stage-1"), "\n")
-	if len(c.hosts) == 1 {
-		runCommands(first + " --yes")
-		return
-	}
-	runCommands(first)
-	c.assertInstallerWaitsFor("cp-2")
-	runCommands(others)
-	c.testUnreachablePeer()
-	runCommands(c.readGuide(quickStart, "stage-2", "stage-3"))
+	count++
+	c.runOnAllHosts(c.readGuide(quickStart, "install"), "The installation is complete")
 	if count > maxCommands {
 		c.t.Errorf("the quick start has %d commands, want at most %d", count, maxCommands)
 	}
@@ -97,36 +91,38 @@ func (c *cluster) testMissingKey() {
 	AssertContains(c.t, c.run("ssh cp-1 sudo kubectl baokms install"), "The installation is complete")
 }
 
-// testUnreachablePeer blocks the connections from cp-1 to the API server of cp-3.
+// testUnreachablePeer blocks the connections from cp-1 to the API server of cp-3. The installer must
+// name that peer, and leave its own API server unchanged.
 func (c *cluster) testUnreachablePeer() {
 	rule := "to " + c.hosts[2].address + " ipproto tcp dport 6443 unreachable"
 	c.hosts[0].Run(c.t, "ip rule add "+rule)
-	c.assertInstallerWaitsFor("cp-3")
+	const describe = "pidof kube-apiserver; sha256sum /etc/kubernetes/{manifests,openbao-kms}/*"
+	before := c.hosts[0].Run(c.t, describe)
+	AssertContains(c.t, c.run("! ssh cp-1 sudo kubectl baokms install"), "kubectl delete node cp-3")
+	if after := c.hosts[0].Run(c.t, describe); after != before {
+		c.t.Fatalf("the installer changed cp-1 from\n%sto\n%s", before, after)
+	}
 	c.hosts[0].Run(c.t, "ip rule delete "+rule)
 }
 
-// assertInstallerWaitsFor checks that the installer on cp-1 fails, names the peer, and leaves the
-// API server unchanged.
-func (c *cluster) assertInstallerWaitsFor(peer string) {
+// runOnAllHosts runs a script that starts the installer on every host. Background jobs have no exit
+// code, so each host must print the message.
+func (c *cluster) runOnAllHosts(script, message string) {
 	c.t.Helper()
-	const describe = "pidof kube-apiserver; sha256sum /etc/kubernetes/{manifests,openbao-kms}/*"
-	before := c.hosts[0].Run(c.t, describe)
-	AssertContains(c.t, c.run("! ssh cp-1 sudo kubectl baokms install"), peer)
-	if after := c.hosts[0].Run(c.t, describe); after != before {
-		c.t.Fatalf("the installer changed cp-1 from\n%sto\n%s", before, after)
+	output := c.run(script)
+	for _, h := range c.hosts {
+		if !strings.Contains(output, message+" on "+h.name) {
+			c.t.Fatalf("%s did not report %q", h.name, message)
+		}
 	}
 }
 
 func (c *cluster) rollBack() {
-	rounds := 3
-	if len(c.hosts) == 1 {
-		rounds = 1
+	var script string
+	for _, h := range c.hosts {
+		script += "ssh " + h.name + " sudo " + strings.TrimSpace(c.readGuide(kubeadmGuide, "rollback")) + " &\n"
 	}
-	for range rounds {
-		for _, h := range c.hosts {
-			c.run("ssh " + h.name + " sudo " + c.readGuide(kubeadmGuide, "rollback"))
-		}
-	}
+	c.runOnAllHosts(script+"wait", "The rollback is complete")
 }
 
 // assertEncrypted writes a Secret through each API server, and checks that all data is readable and
