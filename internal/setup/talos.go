@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/baokms/baokms/internal/apiserver/encryptionconfig"
 )
 
 const talosAPIServerKind = "KubeAPIServerConfig"
@@ -82,7 +84,7 @@ func parseTalosDocuments(content []byte) (map[string]*yaml.Node, error) {
 			return nil, err
 		}
 		if kind, _ := fields["kind"].(string); len(fields) > 0 {
-			documents[kind] = expandAliases(&document)
+			documents[kind] = encryptionconfig.ExpandAliases(&document)
 		}
 	}
 }

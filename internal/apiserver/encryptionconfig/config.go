@@ -53,14 +53,15 @@ type localKey struct{ name, secret string }
 func (p Provider) IsKMS() bool { return p.Type == KMSv1 || p.Type == KMSv2 }
 
 // Source returns a copy of the element as written, for another file. It includes the provider's keys.
-// Aliases are resolved, because that file may omit their anchors, and comments are dropped.
-func (p Provider) Source() *yaml.Node { return expandAliases(p.source) }
+// Aliases are resolved, because that file may omit their anchors.
+func (p Provider) Source() *yaml.Node { return ExpandAliases(p.source) }
 
-func expandAliases(n *yaml.Node) *yaml.Node {
+// ExpandAliases returns a copy of n without aliases, anchors or comments. n must not be recursive.
+func ExpandAliases(n *yaml.Node) *yaml.Node {
 	n = resolveAlias(n)
 	expanded := &yaml.Node{Kind: n.Kind, Style: n.Style, Tag: n.Tag, Value: n.Value}
 	for _, child := range n.Content {
-		expanded.Content = append(expanded.Content, expandAliases(child))
+		expanded.Content = append(expanded.Content, ExpandAliases(child))
 	}
 	return expanded
 }
