@@ -68,7 +68,10 @@ func (s clusterState) assessEncryption(now time.Time) *view.Encryption {
 		}
 		facts.APIServers = append(facts.APIServers, server)
 		for name, hash := range o.ProviderKeys {
-			facts.ProviderNames[hash] = name
+			// A provider's names in further resource groups have a suffix, so its own name sorts first.
+			if other, isKnown := facts.ProviderNames[hash]; !isKnown || name < other {
+				facts.ProviderNames[hash] = name
+			}
 		}
 	}
 	local := s.selectLocal(facts.ProviderNames)

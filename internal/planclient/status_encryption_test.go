@@ -111,6 +111,18 @@ func TestStatusAssessesOnlyItsOwnCluster(t *testing.T) {
 }
 
 // A live measurement cannot date the plaintext write of a Secret that has been deleted since.
+// A provider has one name in each resource group.
+func TestStatusNamesKeyAfterFirstGroup(t *testing.T) {
+	server := newObservation("cp-1", "kms:v2:a")
+	for n := 2; n < 100; n++ {
+		server.ProviderKeys[fmt.Sprint("a-", n)] = server.ProviderKeys["a"]
+	}
+	e := clusterState{servers: probe.Result{Servers: []probe.Observation{server}}}.assessEncryption(time.Now())
+	if len(e.Keys) != 1 || e.Keys[0].ProviderName != "a" {
+		t.Errorf("the keys are %+v, want one of the provider a", e.Keys)
+	}
+}
+
 func TestStatusKeepsReportedPlaintextWrites(t *testing.T) {
 	reported := newReadyReport("cp-1")
 	reported.Status.APIServer = &v1alpha1.APIServerReport{ConfigurationHash: "identity-first", PlaintextResources: []string{"secrets"}}

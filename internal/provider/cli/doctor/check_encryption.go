@@ -85,8 +85,9 @@ func checkEncryptionProvider(_ context.Context, e *checkEnv) report.Check {
 	socket, name := e.config.Server.SocketPath, e.config.Transit.KeyIDScope.ProviderName
 	isThisProvider := func(p encryptionconfig.Provider) bool { return p.IsKMS() && isSameSocket(p.SocketPath, socket) }
 	all := c.Providers()
-	i := slices.IndexFunc(all, isThisProvider)
-	if i < 0 {
+	// The provider has one entry in each of its resource groups.
+	entries := slices.DeleteFunc(slices.Clone(all), func(p encryptionconfig.Provider) bool { return !isThisProvider(p) })
+	if len(entries) == 0 {
 		if slices.ContainsFunc(all, func(p encryptionconfig.Provider) bool { return p.IsKMS() && p.Name == name }) {
 			return newFailure(reasonEndpointDiffers, "the kms entry with this provider's name has a different endpoint",
 				"set its endpoint to unix:// followed by the exact value of server.socketPath")
@@ -97,10 +98,10 @@ func checkEncryptionProvider(_ context.Context, e *checkEnv) report.Check {
 	}
 	forSecrets := c.ProvidersFor(encryptionconfig.Resource{Name: "secrets"})
 	switch first := slices.IndexFunc(forSecrets, isThisProvider); {
-	case all[i].Type != encryptionconfig.KMSv2:
+	case slices.ContainsFunc(entries, func(p encryptionconfig.Provider) bool { return p.Type != encryptionconfig.KMSv2 }):
 		return newFailure(reasonKMSv1, "the kms entry for this provider does not use apiVersion v2, the only supported version",
 			"set apiVersion: v2 in the entry")
-	case all[i].Name != name:
+	case !slices.ContainsFunc(entries, func(p encryptionconfig.Provider) bool { return encryptionconfig.IsGroupName(p.Name, name) }):
 		return newWarning(reasonNameDiffers, "the name of the kms entry for this provider differs from transit.keyIdScope.providerName",
 			"use the same name on every node, and never change it while objects written under that name exist")
 	case first < 0:
