@@ -22,3 +22,8 @@ var MigrateKey string
 //
 //go:embed lost-key-version.md
 var LostKeyVersion string
+
+// Init is the content of install/init.md.
+//
+//go:embed install/init.md
+var Init string

@@ -83,6 +83,9 @@ func (r *run) configureOpenBao(ctx context.Context) (identity.Pin, error) {
 	if err != nil {
 		return identity.Pin{}, err
 	}
+	if err := r.checkCAChange(ctx, token); err != nil {
+		return identity.Pin{}, err
+	}
 	server, err := r.connect(ctx, token)
 	if err != nil {
 		return identity.Pin{}, err
@@ -112,6 +115,16 @@ func (r *run) configureOpenBao(ctx context.Context) (identity.Pin, error) {
 		r.report.OpenBao.Changes[i].Applied = true
 	}
 	return pin, err
+}
+
+// checkCAChange refuses a new CA file that would disconnect the nodes.
+func (r *run) checkCAChange(ctx context.Context, token string) error {
+	if r.spec.Intent != nil || !r.dir.has(caFile) || bytes.Equal(r.dir.files[caFile], r.serverCA) {
+		return nil
+	}
+	warnings, err := provision.CheckCAChange(ctx, r.spec, r.Environment, token, r.dir.files[caFile])
+	r.warn(warnings...)
+	return err
 }
 
 func (r *run) connect(ctx context.Context, token string) (*provision.Server, error) {

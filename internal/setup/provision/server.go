@@ -59,28 +59,11 @@ func (h health) isStandby() bool { return h.Standby || h.PerformanceStandby }
 // serve stale data. The environment selects a proxy and a client certificate, but never the server
 // or the namespace. token may be empty.
 func Connect(ctx context.Context, spec *Spec, env Environment, token string) (*Server, error) {
-	certificate, err := env.clientCertificate()
+	certificate, err := spec.selectCertificate(env, token)
 	if err != nil {
 		return nil, err
 	}
-	if certificate == nil {
-		certificate = spec.findNodeCertificate(token)
-	}
-	roots := x509.NewCertPool()
-	roots.AppendCertsFromPEM(spec.ServerCA)
-	addresses := spec.Config.OpenBao.Address
-	servers, errs := make([]*Server, len(addresses)), make([]error, len(addresses))
-	var group sync.WaitGroup
-	for i, address := range addresses {
-		servers[i] = &Server{Address: address, spec: spec, options: baoclient.Options{
-			Address: address, RootCAs: roots, ServerName: spec.Config.OpenBao.TLSServerName,
-			ClientCertificate: certificate, Proxy: env.proxy, Timeout: requestTimeout,
-		}}
-		// Each goroutine writes only its own elements, and stops within healthTimeout.
-		group.Go(func() { errs[i] = servers[i].readHealth(ctx) })
-	}
-	group.Wait()
-
+	servers, errs := probeAddresses(ctx, spec, env, spec.ServerCA, certificate)
 	var usable []*Server
 	var failures []string
 	for i, server := range servers {
@@ -99,6 +82,63 @@ func Connect(ctx context.Context, spec *Spec, env Environment, token string) (*S
 	server := usable[max(0, slices.IndexFunc(usable, func(s *Server) bool { return !s.health.isStandby() }))]
 	server.Warnings = failures
 	return server.withCredentials(token, certificate)
+}
+
+// CheckCAChange compares spec.ServerCA with previousCA, which the nodes have. It returns an error if
+// only previousCA verifies one of the addresses, and a warning for each address that only the new
+// certificates verify.
+func CheckCAChange(ctx context.Context, spec *Spec, env Environment, token string, previousCA []byte) (warnings []string, err error) {
+	certificate, err := spec.selectCertificate(env, token)
+	if err != nil {
+		return nil, err
+	}
+	_, before := probeAddresses(ctx, spec, env, previousCA, certificate)
+	_, after := probeAddresses(ctx, spec, env, spec.ServerCA, certificate)
+	for i, address := range spec.Config.OpenBao.Address {
+		switch {
+		case isUntrusted(after[i]) && !isUntrusted(before[i]):
+			return nil, problem.New(CodeLockout, "the new CA file does not verify "+address+", so the nodes would lose their connection to it",
+				"pass a file with both the old and the new CA until every server has its new certificate. "+
+					"See docs/install/init.md#replace-openbaos-ca")
+		case isUntrusted(before[i]) && after[i] == nil:
+			warnings = append(warnings, "The previous CA file does not verify "+address+
+				". Nodes that have that file cannot connect to it until you install the new bundles")
+		}
+	}
+	return warnings, nil
+}
+
+func isUntrusted(err error) bool {
+	_, ok := errors.AsType[*tls.CertificateVerificationError](err)
+	return ok
+}
+
+// selectCertificate returns the certificate for OpenBao's listener, or nil.
+func (s *Spec) selectCertificate(env Environment, token string) (*tls.Certificate, error) {
+	certificate, err := env.clientCertificate()
+	if certificate == nil && err == nil {
+		certificate = s.findNodeCertificate(token)
+	}
+	return certificate, err
+}
+
+// probeAddresses returns a Server without credentials for each address, and the reason why it is not usable.
+func probeAddresses(ctx context.Context, spec *Spec, env Environment, ca []byte, certificate *tls.Certificate) ([]*Server, []error) {
+	roots := x509.NewCertPool()
+	roots.AppendCertsFromPEM(ca)
+	addresses := spec.Config.OpenBao.Address
+	servers, errs := make([]*Server, len(addresses)), make([]error, len(addresses))
+	var group sync.WaitGroup
+	for i, address := range addresses {
+		servers[i] = &Server{Address: address, spec: spec, options: baoclient.Options{
+			Address: address, RootCAs: roots, ServerName: spec.Config.OpenBao.TLSServerName,
+			ClientCertificate: certificate, Proxy: env.proxy, Timeout: requestTimeout,
+		}}
+		// Each goroutine writes only its own elements, and stops within healthTimeout.
+		group.Go(func() { errs[i] = servers[i].readHealth(ctx) })
+	}
+	group.Wait()
+	return servers, errs
 }
 
 // withCredentials returns a connection to the same address, in the cluster's namespace.
