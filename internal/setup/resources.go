@@ -44,13 +44,11 @@ func (p flagProblems) resolveResources(o *Options) (e encryptedResources) {
 	add := func(names ...string) []string {
 		return e.groups.add(names, e.groups.unusedName(o.ProviderName, source))
 	}
-	if o.saved.groups == nil {
-		// With encryption disabled, k3s lists Secrets with only identity. That is not an exemption.
-		if _, isListed := source.PatternFor(encryptionconfig.Resource{Name: "secrets"}); isListed {
-			add("secrets")
-		}
-		add(o.saved.ungroupedResources...)
+	// With encryption disabled, k3s lists Secrets with only identity. That is not an exemption.
+	if group, _ := e.groups.find("secrets", allEntries); group != nil && !group.isEncrypted() {
+		add("secrets")
 	}
+	add(o.saved.ungroupedResources...)
 	if e.previous = o.saved.groups.listEncrypted(); o.saved.ungroupedResources != nil {
 		e.previous = e.groups.listEncrypted()
 	}
@@ -105,6 +103,11 @@ func (p flagProblems) checkResourceChange(o *Options, e encryptedResources) {
 	for _, name := range o.removedResources {
 		if group, wildcard := e.groups.find(name, currentEntries); group.isEncrypted() {
 			p.add("remove", "contains a resource that the wildcard "+wildcard+" would still encrypt", "remove the wildcard too")
+		}
+		// The stages would return it to the old key instead of plaintext.
+		if findSourceRule(&o.source.config, name) != nil && containsResource(e.removed, name) {
+			p.add("remove", "contains a resource that the --migrate-from file encrypts",
+				"complete the migration, and drop that file first with --remove "+oldKeysEntry)
 		}
 	}
 	switch {

@@ -290,10 +290,25 @@ func TestMigrationSourceCanFollowTheFirstRun(t *testing.T) {
 	const first = "aescbc,kms / kms,aescbc / kms"
 	assertStages(t, o.Dir, map[string]string{"secrets": first, "configmaps": first, "pods": "aescbc,kms-2 / kms-2,aescbc / kms-2"})
 
+	plain := rerunOptions(initResources(t, "configmaps"))
+	plain.MigrateFrom = writeSource(t, "- {resources: [secrets], providers: [identity: {}]}")
+	runInit(t, plain)
+	assertStages(t, plain.Dir, map[string]string{"configmaps": stagedFromPlaintext("kms"), "secrets": stagedFromPlaintext("kms-2")})
+
 	o.Dir = initResources(t, "secrets", "pods")
 	assertRejected(t, "one group in two rules", o)
 	editSettings(t, o.Dir, `(?s)  groups:.*`, "")
 	runInit(t, o)
+}
+
+// The first stage would write the resource with the old key, which the final file lacks.
+func TestRemovalRequiresDroppingOldKeys(t *testing.T) {
+	o := minimalOptions(t)
+	o.MigrateFrom = writeSource(t, "- {resources: [secrets, configmaps], providers: ["+aescbcProvider+"]}")
+	runInit(t, o)
+	assertRejected(t, "with old keys", removing(o.Dir, "configmaps"))
+	runInit(t, removing(o.Dir, "configmaps", "migrate-from"))
+	assertStages(t, o.Dir, map[string]string{"secrets": inAllStages("kms"), "configmaps": "identity,kms / kms,identity / identity"})
 }
 
 func TestDroppingOldKeysKeepsTheFinalFile(t *testing.T) {
