@@ -34,7 +34,10 @@ func TestGuideChangesResources(t *testing.T) {
 		must.Succeed(t, os.WriteFile(s.EncryptionConfig, []byte(n.RelocatePaths(kmstest.ReadFile(t, filepath.Join(n.Dir, file)))), 0o600))
 	}
 	install(bundle.FinalFile)
-	s.APIServer = testenv.APIServer(t, framework.APIServerOptions{Etcd: m.Etcd, EncryptionConfig: s.EncryptionConfig})
+	s.APIServer = testenv.APIServer(t, framework.APIServerOptions{
+		Etcd: m.Etcd, EncryptionConfig: s.EncryptionConfig,
+		Flags: []string{"--shutdown-watch-termination-grace-period=1s"}, // the manager's watches would delay each restart
+	})
 	kubectl := testenv.Kubectl(t, s.APIServer, framework.User{})
 	s.Kubeconfig, m.Servers = kubectl.Kubeconfig(), []*setuptest.APIServer{s}
 	assertCrossReads(m)
