@@ -72,15 +72,6 @@ type FailedDecryption struct {
 	Retired bool `json:"retired,omitempty"`
 }
 
-// KeyIDHashes returns the key_id hash of every key in the registry.
-func (r *NodeReport) KeyIDHashes() []string {
-	hashes := make([]string, len(r.Snapshots))
-	for i, s := range r.Snapshots {
-		hashes[i] = s.KeyIDHash
-	}
-	return hashes
-}
-
 // UsageState describes whether an API server polls the provider.
 type UsageState string
 
