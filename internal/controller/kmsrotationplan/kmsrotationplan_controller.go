@@ -150,11 +150,11 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 		return reconcile.Result{RequeueAfter: minRequeueDelay}, nil
 	case errors.Is(err, errSyncTimeout):
 		// Replace the status, because its node information can no longer be kept current.
-		_, patchErr := r.patchStatus(ctx, plan, assess.NodesUnreadable(in).Status)
+		_, patchErr := r.stopMigrationsAndPatchStatus(ctx, plan, assess.NodesUnreadable(in))
 		return reconcile.Result{}, errors.Join(err, patchErr)
 	case errors.As(err, &invalid):
 		out := assess.SelectorInvalid(in, invalid)
-		conflict, err := r.patchStatus(ctx, plan, out.Status)
+		conflict, err := r.stopMigrationsAndPatchStatus(ctx, plan, out)
 		return requeueResult(conflict, out.Next), err
 	case err != nil:
 		return reconcile.Result{}, err
@@ -165,7 +165,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	if isTooLarge(err) {
 		log.FromContext(ctx).Error(err, "Status exceeds the object size limit; see the plan's conditions", "nodes", len(in.Nodes))
 		out = assess.TooLarge(in)
-		conflict, err = r.patchStatus(ctx, plan, out.Status)
+		conflict, err = r.stopMigrationsAndPatchStatus(ctx, plan, out)
 	}
 	if err == nil && !conflict {
 		err = errors.Join(r.deleteMigrations(ctx, out.MigrationsToDelete), r.createMigrations(ctx, plan, out.Migrations))
@@ -174,6 +174,15 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 		return reconcile.Result{}, err
 	}
 	return requeueResult(conflict, out.Next), nil
+}
+
+// stopMigrationsAndPatchStatus applies the output for a plan that was not evaluated.
+func (r *Reconciler) stopMigrationsAndPatchStatus(ctx context.Context, plan *v1alpha1.KMSRotationPlan, out assess.Output) (
+	conflict bool, err error,
+) {
+	stopErr := r.deleteMigrations(ctx, out.MigrationsToStop)
+	conflict, err = r.patchStatus(ctx, plan, out.Status)
+	return conflict, errors.Join(stopErr, err)
 }
 
 // assessPlan evaluates the plan. It measures etcd only if migrations are about to start, because
@@ -207,10 +216,11 @@ func requeueResult(conflict bool, next time.Time) reconcile.Result {
 func (r *Reconciler) buildInput(ctx context.Context, plan *v1alpha1.KMSRotationPlan) (assess.Input, error) {
 	in := assess.Input{Plan: plan, Now: time.Now(), AllowShortSettleTime: r.AllowShortSettleTime}
 	var err error
-	if in.Nodes, err = r.resolveNodes(ctx, plan); err != nil {
+	// The migrations come first, because they must be stopped if the nodes cannot be resolved.
+	if in.Migrator, err = r.observeMigrations(ctx, plan); err != nil {
 		return in, err
 	}
-	if in.Migrator, err = r.observeMigrations(ctx, plan); err != nil {
+	if in.Nodes, err = r.resolveNodes(ctx, plan); err != nil {
 		return in, err
 	}
 	if in.Reports, err = r.listReports(ctx, plan.Spec.ProviderName, in.Nodes); err != nil {

@@ -42,13 +42,15 @@ func SelectorInvalid(in Input, cause error) Output {
 
 // skipEvaluation returns a status that explains why the plan was not evaluated. It preserves the
 // key history and retirement state needed to detect regressions and invalidated approvals; these
-// fit because they were already stored. The settle timer and the encryption minimum are reset.
+// fit because they were already stored. The settle timer and the encryption minimum are reset, and
+// unfinished migrations are stopped, because nothing checks them.
 func skipEvaluation(in Input, reason, message string) Output {
 	e := newEvaluation(in)
 	cause := conditionResult{metav1.ConditionUnknown, reason, message}
 	for _, c := range conditionRules {
 		e.results[c.name] = cause
 	}
+	e.rewrite = e.interruptRewrite()
 	e.setNextStep(newRepairStep(cause, v1alpha1.ActionInvestigate, e.showPlanCommand()), v1alpha1.Degraded)
 	previous := e.prev.DeepCopy()
 	s := v1alpha1.KMSRotationPlanStatus{
@@ -71,7 +73,28 @@ func skipEvaluation(in Input, reason, message string) Output {
 	for _, n := range previous.Nodes {
 		s.Nodes = append(s.Nodes, lastKnownState(n))
 	}
-	return e.renewStatus(s)
+	out := e.renewStatus(s)
+	out.MigrationsToStop = e.rewrite.toStop
+	return out
+}
+
+// interruptRewrite returns the state of the rewrite of a plan that is not evaluated.
+func (e *evaluation) interruptRewrite() *rewrite {
+	r := &rewrite{}
+	for _, m := range e.migrator.Migrations {
+		if e.isUnfinished(m) {
+			r.toStop = append(r.toStop, MigrationRef{Name: m.Name, UID: m.UID})
+		}
+	}
+	if e.plan.Spec.Rewrite == nil || e.prev.Rewrite == nil || e.migrator.UnavailableReason != "" {
+		return r
+	}
+	for _, p := range e.prev.Rewrite.Resources {
+		if p.State != "" && !hasEnded(p.State) {
+			r.interrupted = append(r.interrupted, p.Resource)
+		}
+	}
+	return r
 }
 
 // lastKnownState returns the fields to retain for an unobserved node: its key and registry

@@ -3,10 +3,12 @@ package assess_test
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	storagemigrationv1 "k8s.io/api/storagemigration/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 
 	"github.com/baokms/baokms/api/v1alpha1"
@@ -20,6 +22,25 @@ func withNodeCount(in assess.Input, n int) assess.Input {
 		in.Nodes = append(in.Nodes, fmt.Sprintf("node-%d", i))
 	}
 	return in
+}
+
+func TestSkippedEvaluationStopsUnfinishedMigrations(t *testing.T) {
+	f := startMigrations(t, newFixture(t).withRewrite())
+	f.setMigrationCondition(0, storagemigrationv1.MigrationSucceeded, "done")
+	running := f.migrator.Migrations[1]
+	for reason, out := range map[string]assess.Output{
+		assess.ReasonNodesUnreadable: assess.NodesUnreadable(f.input()),
+		assess.ReasonSelectorInvalid: assess.SelectorInvalid(f.input(), errors.New("bad key")),
+		assess.ReasonTooManyNodes:    assess.Assess(withNodeCount(f.input(), assess.MaxNodes+1)),
+		assess.ReasonStatusTooLarge:  assess.TooLarge(f.input()),
+	} {
+		if want := []assess.MigrationRef{{Name: running.Name, UID: running.UID}}; !slices.Equal(out.MigrationsToStop, want) {
+			t.Errorf("%s: MigrationsToStop = %v, want %v", reason, out.MigrationsToStop, want)
+		}
+		if message := out.Status.Next.Message; !strings.Contains(message, "example.org/things") {
+			t.Errorf("%s: the next step does not name the interrupted resource: %s", reason, message)
+		}
+	}
 }
 
 // Every condition must explain why evaluation was skipped. The key history and the approval must be
