@@ -61,6 +61,16 @@ type APIServerReport struct {
 	//
 	// +optional
 	UnattributedPlaintext bool `json:"unattributedPlaintext,omitempty"`
+	// SecretsOmitted is true if the API server has read a Secret that its current
+	// EncryptionConfiguration does not cover.
+	//
+	// +optional
+	SecretsOmitted bool `json:"secretsOmitted,omitempty"`
+	// ReloadFailing is true if the API server has failed to load a changed EncryptionConfiguration in
+	// the last few minutes, and has not loaded one since.
+	//
+	// +optional
+	ReloadFailing bool `json:"reloadFailing,omitempty"`
 	// UnreadableResources lists up to 16 resources that the API server failed to decrypt in the last
 	// five minutes.
 	//

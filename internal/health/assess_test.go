@@ -92,6 +92,11 @@ var assessmentCases = []assessmentCase{
 	}, report.Fail, ReasonVersionReplaced, 2},
 	{"failure with a usable version", func(_ *Facts, n *Node) { refuse(n, testKey(3)) }, report.Fail, ReasonDecryptionFailed, 0},
 	{"failure without a version", func(_ *Facts, n *Node) { refuse(n, testKey(0)) }, report.Fail, ReasonDecryptionFailed, 0},
+	{"reload fails", func(f *Facts, n *Node) { f.ConfigurationHash, n.Metrics.IsReloadFailing = "", true }, report.Fail, ReasonReloadFails, 0},
+	{"reload failed, but the expected file is loaded", func(_ *Facts, n *Node) { n.Metrics.IsReloadFailing = true }, report.Pass, "", 0},
+	{"another API server encrypts with the file of one that wrote plaintext", func(f *Facts, n *Node) {
+		f.Data, n.Metrics.WriteKeyIDHashes, n.Metrics.UndatedPlaintextResources = nil, nil, []string{"secrets"}
+	}, report.Warn, ReasonUndatedPlaintext, 0},
 	{"reads fail", func(_ *Facts, n *Node) { n.Metrics.UnreadableResources = []string{"secrets"} }, report.Fail, ReasonReadsFail, 0},
 	{"a request for Secrets fails", func(_ *Facts, n *Node) { n.HasUnreadableSecrets, n.Metrics = true, nil }, report.Fail, ReasonReadsFail, 0},
 	{"reads failed at some time", func(_ *Facts, n *Node) {
@@ -138,6 +143,7 @@ var assessmentCases = []assessmentCase{
 	}, report.Warn, ReasonUndatedPlaintext, 0},
 	{"undated plaintext alone", func(f *Facts, n *Node) {
 		f.Data, n.Metrics.UndatedPlaintextResources, n.Metrics.WriteKeyIDHashes = nil, []string{"secrets"}, nil
+		f.Nodes[1].Metrics.WriteKeyIDHashes = nil
 	}, report.Unknown, ReasonUndatedPlaintext, 0},
 	{"undated plaintext, the expected file and a clean scan", func(_ *Facts, n *Node) {
 		n.Metrics.UndatedPlaintextResources = []string{"secrets"}

@@ -9,6 +9,12 @@ import (
 // DoctorCommand diagnoses the node on which it runs.
 const DoctorCommand = "bao-kms-provider doctor"
 
+// Descriptions of the facts that only a node has, each with the command that checks them.
+const (
+	SkippedStoredData    = "the objects in etcd (kubectl baokms evidence)"
+	SkippedProviderFiles = "the providers' files (" + DoctorCommand + ")"
+)
+
 var (
 	keyPathPattern   = regexp.MustCompile(`^(\w[\w.-]*/)+keys/\w[\w.-]*$`)
 	namespacePattern = regexp.MustCompile(`^\w[\w.-]*(/\w[\w.-]*)*/?$`)

@@ -49,6 +49,7 @@ const (
 	ReasonProviderNotPolled      Reason = "provider_unused"
 	ReasonKeyNotLoaded           Reason = "key_not_loaded"
 	ReasonSecretsOmitted         Reason = "secrets_omitted"
+	ReasonReloadFails            Reason = "encryption_config_reload_fails"
 	ReasonConfigurationNotLoaded Reason = "encryption_config_not_loaded"
 	ReasonConfigurationsDiffer   Reason = "encryption_configs_differ"
 	ReasonReadsFail              Reason = "reads_fail"
@@ -101,6 +102,9 @@ var descriptions = []description{
 	{ReasonProviderNotPolled, report.Fail, "no API server has called the provider for at least three minutes{on}", unusedAdvice},
 	{ReasonKeyNotLoaded, report.Fail, "the API server's metrics show no key from the provider{on}",
 		unusedAdvice + "; if the provider is not installed yet, follow docs/quick-start.md"},
+	{ReasonReloadFails, report.Fail, "the API server fails to reload its EncryptionConfiguration{on}, so it might not work after a restart",
+		"do not restart kube-apiserver; find the cause in its log, and correct or revert the file; " +
+			"after a revert, allow four minutes for this to clear"},
 	{ReasonConfigurationNotLoaded, report.Fail, "the API server has loaded a different EncryptionConfiguration{on}",
 		"allow a minute for an automatic reload; otherwise check --encryption-provider-config and the kube-apiserver log"},
 	{ReasonConfigurationsDiffer, report.Fail, "the API servers have loaded different EncryptionConfigurations",

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/baokms/baokms/api/report"
-	"github.com/baokms/baokms/internal/apiserver/metrics"
 )
 
 // rule implements one check, with either evaluateNode or evaluateCluster. Both return false if the
@@ -144,11 +143,15 @@ func checkAPIServerReady(_ Facts, n Node) ([]Finding, bool) {
 
 func checkConfiguration(f Facts, n Node) ([]Finding, bool) {
 	loaded := n.configurationHash()
+	isExpected := loaded != "" && loaded == f.ConfigurationHash // a file that could not be loaded was reverted
+	if n.Metrics != nil && n.Metrics.IsReloadFailing && !isExpected {
+		return findingIf(true, ReasonReloadFails), true
+	}
 	if loaded == "" {
 		return nil, false
 	}
 	if f.ConfigurationHash != "" {
-		return findingIf(loaded != f.ConfigurationHash, ReasonConfigurationNotLoaded), true
+		return findingIf(!isExpected, ReasonConfigurationNotLoaded), true
 	}
 	var hashes []string
 	for _, other := range f.Nodes {
@@ -186,21 +189,24 @@ func checkWrites(f Facts, n Node) ([]Finding, bool) {
 	}
 	// With the expected file loaded, a scan shows whether earlier plaintext writes still matter.
 	isScanned := f.Data != nil && f.ConfigurationHash != "" && f.ConfigurationHash == server.ConfigurationHash
-	findings := checkEncryptedWrites(provider, server, isScanned)
+	findings := checkEncryptedWrites(f, n, isScanned)
 	if older, found := provider.findInactive(server.KeyIDHashes); found {
 		findings = append(findings, Finding{Reason: ReasonOtherKeyInUse, Version: older.TransitVersion})
 	}
 	return findings, true
 }
 
-func checkEncryptedWrites(provider *Provider, server *metrics.APIServerFacts, isScanned bool) []Finding {
-	hasEncrypted := provider.hasAnyKey(server.WriteKeyIDHashes)
+func checkEncryptedWrites(f Facts, n Node, isScanned bool) []Finding {
+	server, hasEncrypted := n.Metrics, n.hasEncrypted()
 	switch {
 	case len(server.PlaintextReadResources) > 0:
 		return findingIf(true, ReasonPlaintextRead, server.PlaintextReadResources...)
 	case len(server.UndatedPlaintextResources) > 0 && !isScanned:
 		finding := Finding{Reason: ReasonUndatedPlaintext, Details: server.UndatedPlaintextResources}
-		if !hasEncrypted { // nothing suggests that the reload ended the plaintext writes
+		isProven := server.ConfigurationHash != "" && slices.ContainsFunc(f.Nodes, func(other Node) bool {
+			return other.configurationHash() == server.ConfigurationHash && other.hasEncrypted()
+		})
+		if !hasEncrypted && !isProven { // nothing suggests that the reload ended the plaintext writes
 			finding.Result = report.Unknown
 		}
 		return []Finding{finding}
@@ -208,6 +214,11 @@ func checkEncryptedWrites(provider *Provider, server *metrics.APIServerFacts, is
 		return findingIf(true, ReasonNoEncryptedWrites)
 	}
 	return findingIf(server.HasUnattributedPlaintext, ReasonUnattributedPlaintext)
+}
+
+// hasEncrypted reports whether the API server has written with the provider since its last reload.
+func (n Node) hasEncrypted() bool {
+	return n.Metrics != nil && n.Provider.hasAnyKey(n.Metrics.WriteKeyIDHashes)
 }
 
 func checkReads(_ Facts, n Node) ([]Finding, bool) {

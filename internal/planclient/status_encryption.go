@@ -77,7 +77,9 @@ func (s clusterState) assessEncryption(now time.Time) *view.Encryption {
 	local := s.selectLocal(facts.ProviderNames)
 	reported := local.listNodeFacts(now)
 	hasFacts := len(reported) > 0 || slices.ContainsFunc(s.servers.Servers, func(o probe.Observation) bool { return o.Metrics != nil })
-	isUnrelated := len(s.plans) > 0 && len(local.plans) == 0
+	usesKMS := len(facts.ProviderNames) > 0 || len(local.reports) > 0
+	isUnrelated := len(s.plans) > 0 && len(local.plans) == 0 &&
+		!slices.ContainsFunc(s.plans, func(p v1alpha1.KMSRotationPlan) bool { return s.mayBeMisnamed(&p, usesKMS) })
 	if isUnrelated && s.isPlanNamed || len(s.plans) > 0 && !hasFacts {
 		return nil
 	}
@@ -112,6 +114,15 @@ func (s clusterState) selectLocal(providerNames map[string]string) rotationState
 	}
 }
 
+// mayBeMisnamed reports whether plan might be meant for this cluster, but have a wrong providerName. No
+// node has ever reported its provider, and it selects this cluster's Nodes, or this cluster has a KMS
+// v2 provider. The new plan of another cluster can also match.
+func (s clusterState) mayBeMisnamed(plan *v1alpha1.KMSRotationPlan, usesKMS bool) bool {
+	isReported := len(plan.Status.History) > 0 ||
+		slices.ContainsFunc(s.reports, func(r v1alpha1.KMSNodeReport) bool { return r.Spec.ProviderName == plan.Spec.ProviderName })
+	return !isReported && (usesKMS || plan.Spec.Nodes.EffectiveSelector() != nil)
+}
+
 // mergeNodes adds each observation to the reports of its node, or else as a node of its own.
 func mergeNodes(reported []health.Node, observations []probe.Observation) []health.Node {
 	nodes := slices.Clone(reported)
@@ -131,7 +142,7 @@ func mergeNodes(reported []health.Node, observations []probe.Observation) []heal
 }
 
 // mergeNode prefers the live facts, but keeps the failed reads of the last five minutes and the
-// plaintext writes since the last reload, which only the node reporter can date.
+// plaintext writes and omitted Secrets since the last reload, which only the node reporter can date.
 func mergeNode(reported, live health.Node) health.Node {
 	merged := reported
 	merged.HasUnreadableSecrets = live.HasUnreadableSecrets
@@ -145,6 +156,9 @@ func mergeNode(reported, live health.Node) health.Node {
 		}
 		if reported.Metrics != nil && len(live.Metrics.PlaintextResources) == 0 {
 			merged.Metrics.PlaintextResources = listUnrepairedPlaintext(reported.Metrics, live.Metrics)
+		}
+		if reported.Metrics != nil && reported.Metrics.OmitsSecrets && reported.Metrics.ConfigurationHash == live.Metrics.ConfigurationHash {
+			merged.Metrics.OmitsSecrets = true
 		}
 	}
 	return merged
@@ -163,9 +177,9 @@ func listUnrepairedPlaintext(reported, live *metrics.APIServerFacts) []string {
 
 // listSkipped describes the missing facts.
 func (s clusterState) listSkipped(hasReports bool) []string {
-	skipped := []string{"the objects in etcd (kubectl baokms evidence)"}
+	skipped := []string{health.SkippedStoredData}
 	if hasReports {
-		skipped = append(skipped, "the providers' files ("+health.DoctorCommand+")")
+		skipped = append(skipped, health.SkippedProviderFiles)
 	} else {
 		skipped = append(skipped, "the KMS plugins and their key versions ("+health.DoctorCommand+")")
 	}

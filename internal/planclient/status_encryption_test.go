@@ -110,6 +110,38 @@ func TestStatusAssessesOnlyItsOwnCluster(t *testing.T) {
 	goldentest.Check(t, "testdata/status.txt", output.String())
 }
 
+func TestPlanWithoutReportsDoesNotHideFailingCluster(t *testing.T) {
+	selecting := newPlan("misspelled", 0, v1alpha1.WaitingForTime, v1alpha1.ConditionReconciling)
+	naming := selecting
+	naming.Spec.Nodes.Names = []string{"cp-1"}
+	reportedEarlier := naming
+	reportedEarlier.Status.History = []v1alpha1.KeyRecord{{TransitVersion: 1}}
+	failing, unencrypted := newObservation("cp-1", "kms:v2:a"), newObservation("cp-1", "")
+	failing.HasUnreadableSecrets = true
+	for _, c := range []struct {
+		name          string
+		plan          v1alpha1.KMSRotationPlan
+		reports       reports
+		server        probe.Observation
+		wantUnrelated bool
+	}{
+		{"the API server has a provider", naming, nil, failing, false},
+		{"a node has a provider", naming, reports{newReadyReport("cp-1")}, unencrypted, false},
+		{"the plan selects this cluster's nodes", selecting, nil, unencrypted, false},
+		{"new plan in a management cluster", naming, nil, unencrypted, true},
+		{"the reports of another cluster's plan are missing", reportedEarlier, nil, failing, true},
+	} {
+		for _, name := range []string{"", c.plan.Name} {
+			api := newFakeAPI(t, plans{c.plan}, c.reports)
+			status, err := New(api).ReadStatus(t.Context(), name, probe.Result{Servers: []probe.Observation{c.server}})
+			must.Succeed(t, err)
+			if got := status.Encryption == nil || status.Encryption.UnrelatedToPlans; got != c.wantUnrelated {
+				t.Errorf("%s, with the name %q: the cluster is unrelated: %t, want %t", c.name, name, got, c.wantUnrelated)
+			}
+		}
+	}
+}
+
 // A live measurement cannot date the plaintext write of a Secret that has been deleted since.
 // A provider has one name in each resource group.
 func TestStatusNamesKeyAfterFirstGroup(t *testing.T) {

@@ -118,6 +118,8 @@ func (a *apiServerScraper) scrape(ctx context.Context) (*v1alpha1.APIServerRepor
 		EncryptedResources:    listEncryptedResources(facts.Writes),
 		PlaintextResources:    limitList(facts.PlaintextResources),
 		UnattributedPlaintext: facts.HasUnattributedPlaintext,
+		SecretsOmitted:        facts.OmitsSecrets,
+		ReloadFailing:         facts.IsReloadFailing,
 		UnreadableResources:   limitList(a.reads.Update(snapshot, time.Now())),
 		Readiness:             a.fetchReadiness(ctx),
 	}, nil

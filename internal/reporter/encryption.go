@@ -26,6 +26,7 @@ const (
 // An API server that has not followed a promotion yet still encrypts, so that finding is absent.
 var encryptionReasons = map[health.Reason]string{
 	health.ReasonPlaintextWrites:       encryptionPlaintext,
+	health.ReasonSecretsOmitted:        encryptionPlaintext,
 	health.ReasonProviderNotPolled:     encryptionProviderUnused,
 	health.ReasonKeyNotLoaded:          encryptionProviderUnused,
 	health.ReasonNoEncryptedWrites:     encryptionNoWrites,

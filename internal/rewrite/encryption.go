@@ -3,6 +3,7 @@ package rewrite
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -14,6 +15,10 @@ import (
 // lists identity first for the resource.
 var ErrPlaintextWrites = errors.New("the API server writes plaintext, so a rewrite decrypts the objects")
 
+// ErrSecretsUnencrypted means that a rewrite left Secrets in plaintext, because the API server's
+// EncryptionConfiguration does not encrypt them.
+var ErrSecretsUnencrypted = errors.New("the Secrets remain in plaintext")
+
 // recheckInterval is the time between two scrapes while a rewrite writes. It is longer than healthTTL,
 // because a scrape can have tens of MB.
 const recheckInterval = 10 * time.Second
@@ -23,6 +28,8 @@ const recheckInterval = 10 * time.Second
 // repeats that regularly and after the last write, because the API server can load another configuration.
 type encryptionGuard struct {
 	tracker metrics.WriteTracker
+	// first is the scrape before the first patch.
+	first *metrics.Snapshot
 	// facts is the result of the last scrape.
 	facts metrics.APIServerFacts
 	// checked is the last resource whose first writes were checked.
@@ -51,7 +58,7 @@ func (r *Rewriter) EnforceEncryption(ctx context.Context) (hasProvider bool, err
 	if err != nil {
 		return false, err
 	}
-	r.guard = &encryptionGuard{}
+	r.guard = &encryptionGuard{first: snapshot}
 	r.guard.facts = r.guard.tracker.Update(snapshot)
 	return !r.guard.finds(health.ReasonKeyNotLoaded), nil
 }
@@ -101,6 +108,28 @@ func (r *Rewriter) checkEncryption(ctx context.Context) error {
 		return ErrPlaintextWrites
 	}
 	return nil
+}
+
+// checkSecretsEncrypted returns ErrSecretsUnencrypted after a rewrite of Secrets that had no effect. An
+// API server that does not encrypt them considers plaintext up to date, and writes nothing. It does read
+// each object from etcd, so its read counters show how they are stored.
+func (r *Rewriter) checkSecretsEncrypted(ctx context.Context) error {
+	p := r.progress
+	if r.guard == nil || p.Resource.String() != "secrets" || p.Done == p.Rejected+p.Superseded {
+		return nil
+	}
+	snapshot, err := r.readEncryptionMetrics(ctx)
+	if err != nil {
+		return err
+	}
+	server := metrics.Measure(r.guard.first, snapshot, map[string]metrics.Sample{"secrets": metrics.SampleNewest})
+	isUntouched := !r.options.DryRun && p.Written+p.Rejected+p.Superseded == 0
+	if keptPlaintext := isUntouched && len(server.PlaintextReadResources) > 0; !server.OmitsSecrets && !keptPlaintext {
+		return nil
+	}
+	assessment := health.Assess(health.Facts{Nodes: []health.Node{{Metrics: &server}}})
+	check := assessment.Only(health.CheckAPIServerWrites).Checks(health.TransitKey{})[0]
+	return fmt.Errorf("%w: %s; %s", ErrSecretsUnencrypted, check.Message, check.NextStep)
 }
 
 func (r *Rewriter) readEncryptionMetrics(ctx context.Context) (snapshot *metrics.Snapshot, err error) {

@@ -119,3 +119,36 @@ func serveOneSecret(metricsText string) http.HandlerFunc {
 		}
 	}
 }
+
+func TestRewriteFailsIfSecretsRemainInPlaintext(t *testing.T) {
+	const polled = `apiserver_envelope_encryption_key_id_hash_status_last_timestamp_seconds{provider_name="p",` +
+		`key_id_hash="sha256:0000000000000000000000000000000000000000000000000000000000000000"} 9` + "\n"
+	for _, c := range []struct {
+		name, readPrefix string
+		options          Options
+		want             error
+	}{
+		{"already encrypted", "k8s:enc:kms:v2:p:", Options{}, nil},
+		{"identity is listed first", "identity", Options{}, ErrSecretsUnencrypted},
+		{"dry run", "identity", Options{DryRun: true}, nil},
+	} {
+		var patches atomic.Int64
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if r.Method != http.MethodPatch {
+				reads := strings.Replace(formatWrites(c.readPrefix, patches.Load()), "to_storage", "from_storage", 1)
+				serveOneSecret(polled+reads+"process_start_time_seconds 1\n")(w, r)
+				return
+			}
+			patches.Add(1)
+			w.Header().Set("Content-Type", "application/json")
+			_, _ = io.WriteString(w, `{"kind": "Secret", "apiVersion": "v1", "metadata": {"name": "a", "resourceVersion": "1"}}`)
+		}))
+		t.Cleanup(server.Close)
+		secrets := []schema.GroupVersionResource{{Version: "v1", Resource: "secrets"}}
+		r := must.Value(New(&rest.Config{Host: server.URL}, c.options))
+		err := r.Run(t.Context(), secrets, RunOptions{SkipSpaceCheck: true, Log: func(string) {}})
+		if !errors.Is(err, c.want) {
+			t.Errorf("%s: Run() = %v, want %v", c.name, err, c.want)
+		}
+	}
+}

@@ -121,9 +121,9 @@ func (r *Rewriter) DiscoverResources(ctx context.Context) ([]*metav1.APIResource
 }
 
 // Rewrite processes the objects of an inventory. It returns an error only if it cannot finish, such
-// as ErrUnhealthy, ErrObjectChange, ErrPlaintextWrites, ErrInsufficientSpace or ErrNoSpaceAlarm.
-// Rejected objects are counted in Progress and passed to Options.OnProgress. Except in a dry run, it
-// checks the health every second and after the last object.
+// as ErrUnhealthy, ErrObjectChange, ErrPlaintextWrites, ErrSecretsUnencrypted, ErrInsufficientSpace or
+// ErrNoSpaceAlarm. Rejected objects are counted in Progress and passed to Options.OnProgress. Except in
+// a dry run, it checks the health every second and after the last object.
 func (r *Rewriter) Rewrite(ctx context.Context, inventory *Inventory) (Progress, error) {
 	r.progress = Progress{Resource: inventory.Resource.GroupResource(), State: Patching, Total: inventory.Count()}
 	err := r.rewriteObjects(ctx, inventory)
@@ -146,7 +146,10 @@ func (r *Rewriter) rewriteObjects(ctx context.Context, inventory *Inventory) err
 			return err
 		}
 	}
-	return r.checkEncryption(ctx)
+	if err := r.checkEncryption(ctx); err != nil {
+		return err
+	}
+	return r.checkSecretsEncrypted(ctx)
 }
 
 // rewriteBatch processes objects in order until a check is due or an error occurs. An error does

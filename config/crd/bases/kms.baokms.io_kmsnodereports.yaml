@@ -167,6 +167,16 @@ spec:
                         type: array
                         x-kubernetes-list-type: atomic
                     type: object
+                  reloadFailing:
+                    description: |-
+                      ReloadFailing is true if the API server has failed to load a changed EncryptionConfiguration in
+                      the last few minutes, and has not loaded one since.
+                    type: boolean
+                  secretsOmitted:
+                    description: |-
+                      SecretsOmitted is true if the API server has read a Secret that its current
+                      EncryptionConfiguration does not cover.
+                    type: boolean
                   unattributedPlaintext:
                     description: |-
                       UnattributedPlaintext is true if the API server has written plaintext since it started, and

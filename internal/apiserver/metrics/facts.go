@@ -19,9 +19,12 @@ type APIServerFacts struct {
 	// PlaintextReadResources lists the resources that should be encrypted, but of which the API server
 	// has just read a plaintext object. Only Measure sets it.
 	PlaintextReadResources []string
-	// OmitsSecrets is true if the API server has just read a Secret that no EncryptionConfiguration
-	// covers. Only Measure sets it.
+	// OmitsSecrets is true if the API server has read a Secret that the loaded EncryptionConfiguration
+	// does not cover. After a reload, one scrape cannot show this.
 	OmitsSecrets bool
+	// IsReloadFailing is true if the API server has recently failed to load a changed
+	// EncryptionConfiguration, and has not loaded one since.
+	IsReloadFailing bool
 	// HasUnattributedPlaintext is true if the API server has written plaintext and does not count
 	// writes by resource, as before Kubernetes 1.32.
 	HasUnattributedPlaintext bool

@@ -14,11 +14,14 @@ type Sample int
 
 // Values of Sample.
 const (
-	SampleSkipped Sample = iota // the read was denied, incomplete or not attempted
-	SampleEmpty                 // the resource has no objects
-	SampleNewest                // the most recently written object was read from etcd
-	SampleFailed                // the API server could not decode a stored object
+	SampleSkipped  Sample = iota // the read was denied, incomplete or not attempted
+	SampleEmpty                  // the resource has no objects
+	SampleNewest                 // the most recently written object was read from etcd
+	SampleOutdated               // like SampleNewest, but an object that no longer exists may have been written later
+	SampleFailed                 // the API server could not decode a stored object
 )
+
+func (s Sample) hasReadObject() bool { return s == SampleNewest || s == SampleOutdated }
 
 // IsSameProcess reports whether both snapshots come from one run of one API server.
 func (s *Snapshot) IsSameProcess(other *Snapshot) bool {
@@ -52,7 +55,8 @@ func (s *Snapshot) ListUndecided() []string {
 // between them. It dates the counters for a caller that cannot follow them for minutes:
 //
 //   - Failed reads are current if they continue. An API server retries a failed watch every second.
-//   - Plaintext writes have ended if the resource's newest object is encrypted, or if it has none.
+//   - Plaintext writes have ended if the resource's newest object is encrypted and was the last one to be
+//     written, or if it has none.
 //
 // after is nil if there was no second scrape. A scrape of another process is ignored.
 func Measure(before, after *Snapshot, samples map[string]Sample) APIServerFacts {
@@ -60,7 +64,7 @@ func Measure(before, after *Snapshot, samples map[string]Sample) APIServerFacts 
 	if after != nil && after.IsSameProcess(before) {
 		facts = after.Facts()
 		facts.UnreadableResources, facts.UndatedUnreadableResources = findContinuedFailures(before, after), nil
-		facts.OmitsSecrets = samples["secrets"] == SampleNewest && !after.mayHaveReadSecrets()
+		facts.OmitsSecrets = facts.OmitsSecrets || samples["secrets"].hasReadObject() && hasOmittedSecretsBetween(before, after)
 		for _, resource := range slices.Sorted(maps.Keys(samples)) {
 			facts.applySample(resource, samples[resource], findNewReads(before.resources[resource], after.resources[resource]))
 		}
@@ -77,13 +81,6 @@ func Measure(before, after *Snapshot, samples map[string]Sample) APIServerFacts 
 	return facts
 }
 
-// mayHaveReadSecrets reports whether the counters can include a read of a Secret. The API server counts
-// only the resources in its EncryptionConfiguration. The totals decide, and not their increase, because a
-// load balancer can send a read to another API server.
-func (s *Snapshot) mayHaveReadSecrets() bool {
-	return len(s.resources["secrets"].reads) > 0 || len(s.resources[UnknownResource].reads) > 0
-}
-
 // findNewReads returns the sorted providers that decoded an object between two scrapes.
 func findNewReads(before, after operations) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(after.reads)), func(provider string) bool {
@@ -93,12 +90,14 @@ func findNewReads(before, after operations) []string {
 
 // applySample updates the facts about a resource from the providers that read it during a sample.
 func (f *APIServerFacts) applySample(resource string, sample Sample, providers []string) {
-	isConclusive := sample == SampleNewest && len(providers) > 0
+	isConclusive := sample.hasReadObject() && len(providers) > 0
 	if !isConclusive && sample != SampleEmpty {
 		return
 	}
 	isUndated := slices.Contains(f.UndatedPlaintextResources, resource)
-	f.UndatedPlaintextResources = slices.DeleteFunc(f.UndatedPlaintextResources, func(r string) bool { return r == resource })
+	if sample != SampleOutdated {
+		f.UndatedPlaintextResources = slices.DeleteFunc(f.UndatedPlaintextResources, func(r string) bool { return r == resource })
+	}
 	if !isConclusive {
 		return
 	}

@@ -27,6 +27,7 @@ func TestMeasureDatesCounters(t *testing.T) {
 		{"failed request", "", "", SampleFailed, "[secrets] [] [] []"},
 		{"newest object is encrypted", installed + read("", 61), installed + read("", 61) + read(kmsPrefix, 1), SampleNewest, "[] [] [] []"},
 		{"newest object is plaintext", installed + read("", 61), installed + read("", 62), SampleNewest, "[] [] [] [secrets]"},
+		{"a later object was deleted", installed, installed + read(kmsPrefix, 1), SampleOutdated, "[] [] [secrets] []"},
 		{"no objects remain", installed, installed, SampleEmpty, "[] [] [] []"},
 		{"another client's read", installed, installed + read(kmsPrefix, 1), SampleSkipped, "[] [] [secrets] []"},
 		{"read without a counter", installed, installed, SampleNewest, "[] [] [secrets] []"},
@@ -52,26 +53,5 @@ func TestMeasureDatesCounters(t *testing.T) {
 func TestOneScrapeDecidesAboutActiveServer(t *testing.T) {
 	if got := mustParse(t, 1, writeCounters("secrets", 0, 1)).ListUndecided(); len(got) > 0 {
 		t.Errorf("ListUndecided() = %v, want no second scrape", got)
-	}
-}
-
-func TestMeasureFindsSecretsMissingFromConfiguration(t *testing.T) {
-	other := writeCounters("configmaps", 0, 2)
-	for _, c := range []struct {
-		name, counters string
-		sample         Sample
-		want           bool
-	}{
-		{"only another resource is counted", other, SampleNewest, true},
-		{"nothing is counted", "", SampleNewest, true},
-		{"no Secret was read", other, SampleSkipped, false},
-		{"no Secrets exist", other, SampleEmpty, false},
-		{"reads have no name", operationSample("", "from_storage", kmsPrefix, 1), SampleNewest, false},
-		{"another backend answered the read", other + operationSample("secrets", "from_storage", kmsPrefix, 1), SampleNewest, false},
-	} {
-		s := mustParse(t, 1, c.counters)
-		if got := Measure(s, s, map[string]Sample{"secrets": c.sample}).OmitsSecrets; got != c.want {
-			t.Errorf("%s: OmitsSecrets = %t, want %t", c.name, got, c.want)
-		}
 	}
 }

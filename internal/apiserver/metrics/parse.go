@@ -31,12 +31,18 @@ const (
 	metricKeyUsed = "apiserver_envelope_encryption_key_id_hash_last_timestamp_seconds"
 	// metricConfigInfo carries the hash of the loaded EncryptionConfiguration.
 	metricConfigInfo = "apiserver_encryption_config_controller_last_config_info"
-	// metricReloadTime records when a changed EncryptionConfiguration was last loaded.
+	// metricReloadTime records when a changed EncryptionConfiguration was last loaded or rejected.
 	metricReloadTime = "apiserver_encryption_config_controller_automatic_reload_last_timestamp_seconds"
 	// metricOperations counts reads and writes of the resources in the EncryptionConfiguration.
 	metricOperations = "apiserver_storage_transformation_operations_total"
 	// metricCacheInitializations counts how often the watch cache of a resource was filled.
 	metricCacheInitializations = "apiserver_watch_cache_initializations_total"
+	// metricEtcdRequests counts the requests to etcd, and metricEtcdEvents the changes that etcd reported.
+	metricEtcdRequests = "etcd_requests_total"
+	metricEtcdEvents   = "apiserver_storage_events_received_total"
+	// metricObjects is the number of stored objects. It replaces metricStorageObjects in Kubernetes 1.34.
+	metricObjects        = "apiserver_resource_objects"
+	metricStorageObjects = "apiserver_storage_objects"
 	// metricProcessStart always follows the other families, so a response without it is truncated
 	// or does not come from an API server.
 	metricProcessStart = "process_start_time_seconds"
@@ -44,13 +50,17 @@ const (
 
 // Families lists the names of the metric families that Parse reads.
 var Families = []string{
-	metricKeyStatus, metricKeyUsed, metricConfigInfo, metricReloadTime, metricOperations, metricCacheInitializations, metricProcessStart,
+	metricKeyStatus, metricKeyUsed, metricConfigInfo, metricReloadTime, metricOperations, metricCacheInitializations,
+	metricEtcdRequests, metricEtcdEvents, metricObjects, metricStorageObjects, metricProcessStart,
 }
 
 const (
 	// writeKeyTTLSeconds is how long an API server keeps encrypting with a key after Status last
 	// returned it (kmsv2PluginWriteDEKSourceMaxTTL in pkg/server/options/encryptionconfig).
 	writeKeyTTLSeconds = 180
+	// reloadRetrySeconds exceeds the time between two attempts to load a rejected EncryptionConfiguration:
+	// the minute between two checks of the file, and the wait for its providers to become healthy.
+	reloadRetrySeconds = 150
 	// maxFilteredBytes limits the retained samples. An API server has at most 200 key samples,
 	// and a few operation counters per resource.
 	maxFilteredBytes = 4 << 20
@@ -79,7 +89,10 @@ type Snapshot struct {
 
 	// startedAt and reloadedAt are Unix times in seconds. reloadedAt is 0 until the first reload.
 	startedAt, reloadedAt float64
+	reloadFailedAt        float64
 	lastKMSWriteAt        float64
+	lastStatusAt          float64
+	secrets               secretActivity
 	resources             map[string]operations
 	failedReads           map[string]float64
 	providerKeys          map[string]string
@@ -108,10 +121,14 @@ func Parse(body io.Reader) (*Snapshot, error) {
 		resources:            countOperations(found[metricOperations]),
 		failedReads:          countFailedReads(found[metricOperations]),
 		cacheInitializations: countCacheInitializations(found[metricCacheInitializations]),
+		secrets:              countSecretActivity(found),
 	}
 	for _, m := range found[metricReloadTime].GetMetric() {
-		if labelValue(m, "status") == "success" {
+		switch labelValue(m, "status") {
+		case "success":
 			s.reloadedAt = m.GetUntyped().GetValue()
+		case "failure":
+			s.reloadFailedAt = m.GetUntyped().GetValue()
 		}
 	}
 	for _, m := range found[metricConfigInfo].GetMetric() {
@@ -145,12 +162,11 @@ func (s *Snapshot) setKeys(announced, written map[string]keySample) {
 	for _, w := range written {
 		s.lastKMSWriteAt = max(s.lastKMSWriteAt, w.timestamp)
 	}
-	var last float64
 	for _, t := range announced {
-		last = max(last, t.timestamp)
+		s.lastStatusAt = max(s.lastStatusAt, t.timestamp)
 	}
 	for provider, t := range announced {
-		if last-t.timestamp > writeKeyTTLSeconds {
+		if s.lastStatusAt-t.timestamp > writeKeyTTLSeconds {
 			continue // the provider is unresponsive or was removed from the EncryptionConfiguration
 		}
 		if w := written[provider]; w.timestamp > t.timestamp {
@@ -166,6 +182,14 @@ func (s *Snapshot) setKeys(announced, written map[string]keySample) {
 	slices.Sort(s.writeProviders)
 	s.KeyIDHashes = slices.Compact(slices.Sorted(slices.Values(s.KeyIDHashes)))
 	s.WriteKeyIDHashes = slices.Compact(slices.Sorted(slices.Values(s.WriteKeyIDHashes)))
+}
+
+// isReloadFailing reports whether the API server still rejects the file on disk. It tries again at
+// least once a minute, but records no success if the file is reverted to the loaded content. The
+// failure has then ended once it is old, by the time of the latest Status response of a KMS provider.
+// Without such a response its age is unknown.
+func (s *Snapshot) isReloadFailing() bool {
+	return s.reloadFailedAt > s.reloadedAt && s.lastStatusAt > 0 && s.lastStatusAt-s.reloadFailedAt < reloadRetrySeconds
 }
 
 // filterMetrics streams the response and keeps only the samples of Families. Before

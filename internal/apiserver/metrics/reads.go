@@ -1,6 +1,7 @@
 package metrics
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -45,11 +46,15 @@ func countFailedReads(f *dto.MetricFamily) map[string]float64 {
 func countCacheInitializations(f *dto.MetricFamily) map[string]float64 {
 	counts := map[string]float64{}
 	for _, m := range f.GetMetric() {
-		// Before Kubernetes 1.34, the resource label includes the group.
-		resource := strings.TrimSuffix(labelValue(m, "resource")+"."+labelValue(m, "group"), ".")
-		counts[resource] += m.GetUntyped().GetValue()
+		counts[groupResourceLabel(m)] += m.GetUntyped().GetValue()
 	}
 	return counts
+}
+
+// groupResourceLabel returns RESOURCE or RESOURCE.GROUP for a sample of the storage layer. Before
+// Kubernetes 1.34, one label holds both, and the requests to etcd name it "type".
+func groupResourceLabel(m *dto.Metric) string {
+	return strings.TrimSuffix(cmp.Or(labelValue(m, "resource"), labelValue(m, "type"))+"."+labelValue(m, "group"), ".")
 }
 
 // dateFailedReads separates the resources that one scrape shows to be unreadable now from those

@@ -80,6 +80,8 @@ func (s *Snapshot) Facts() APIServerFacts {
 		WriteKeyIDHashes:         s.WriteKeyIDHashes,
 		HasUnattributedPlaintext: s.hasUnattributedPlaintext(),
 		Writes:                   s.describeWrites(nil),
+		OmitsSecrets:             s.hasOmittedSecretsSinceStart(),
+		IsReloadFailing:          s.isReloadFailing(),
 	}
 	if s.reloadedAt == 0 {
 		facts.PlaintextResources = s.plaintextResources()
@@ -137,6 +139,7 @@ type WriteTracker struct {
 	previous Snapshot
 	// providers maps a resource to the provider with which the loaded configuration writes it, or to "".
 	providers map[string]string
+	omission  omissionTracker
 }
 
 // Update records s and returns its facts. A resource is in PlaintextResources from a plaintext
@@ -151,8 +154,10 @@ func (t *WriteTracker) Update(s *Snapshot) APIServerFacts {
 	for resource, counts := range s.resources {
 		providers[resource] = nextWriteProvider(t.providers[resource], t.previous.resources[resource], counts, reloaded)
 	}
+	omitsSecrets := t.omission.update(&t.previous, s)
 	t.previous, t.providers = *s, providers
 	facts := s.Facts()
+	facts.OmitsSecrets = facts.OmitsSecrets || omitsSecrets
 	facts.PlaintextResources = slices.DeleteFunc(s.plaintextResources(),
 		func(resource string) bool { return providers[resource] != IdentityProvider })
 	facts.UndatedPlaintextResources = nil

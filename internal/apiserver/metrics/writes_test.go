@@ -52,6 +52,26 @@ func TestWriteKeysRequireWriteUnderLoadedConfiguration(t *testing.T) {
 	}
 }
 
+func TestFailedReloadIsDated(t *testing.T) {
+	failed := reloadSample("failure", 1000)
+	for name, c := range map[string]struct {
+		samples string
+		want    bool
+	}{
+		"no failure":                 {statusSample("p", keyOne, 100), false},
+		"just failed":                {failed + statusSample("p", keyOne, 950), true},
+		"next attempt is due":        {failed + statusSample("p", keyOne, 1070), true},
+		"after an earlier success":   {failed + reloadSample("success", 900) + statusSample("p", keyOne, 1000), true},
+		"corrected file":             {failed + reloadSample("success", 1001) + statusSample("p", keyOne, 1000), false},
+		"reverted file":              {failed + statusSample("p", keyOne, 1180), false},
+		"no provider shows the time": {failed, false},
+	} {
+		if got := mustParse(t, 1, c.samples).Facts().IsReloadFailing; got != c.want {
+			t.Errorf("%s: IsReloadFailing = %t, want %t", name, got, c.want)
+		}
+	}
+}
+
 func TestPlaintextResources(t *testing.T) {
 	for name, c := range map[string]struct{ samples, want string }{
 		"Secrets":                     {writeCounters("secrets", 1, 0), "secrets"},

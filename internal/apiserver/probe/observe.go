@@ -3,12 +3,14 @@ package probe
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/util/resourceversion"
+	"k8s.io/apimachinery/pkg/watch"
 	"k8s.io/client-go/metadata"
 
 	"github.com/baokms/baokms/internal/apiserver/metrics"
@@ -20,6 +22,8 @@ const (
 	retryWindow = 2 * time.Second
 	// pageSize and maxPages limit the search for a resource's oldest and newest objects.
 	pageSize, maxPages = 500, 20
+	// historySeconds is the duration of a watch that only replays past events.
+	historySeconds = int64(1)
 )
 
 // Observation describes one API server.
@@ -94,7 +98,9 @@ func (o *Observation) measure(ctx context.Context) {
 
 // sample reads a resource, and records the outcome if the resource is Secrets.
 func (o *Observation) sample(ctx context.Context, resource string, readsNewest bool) metrics.Sample {
-	sample, isListed, err := o.server.readResource(ctx, schema.ParseGroupResource(resource), readsNewest)
+	// Without an encrypted write since the reload, only the order of the writes dates the plaintext ones.
+	readsHistory := readsNewest && slices.Contains(o.Metrics.UndatedPlaintextResources, resource) && !o.snapshot.HasKMSWrites()
+	sample, isListed, err := o.server.readResource(ctx, schema.ParseGroupResource(resource), readsNewest, readsHistory)
 	if isDecodingFailure(err) {
 		sample = metrics.SampleFailed
 	}
@@ -116,8 +122,9 @@ func isDecodingFailure(err error) bool {
 
 // readResource lists the metadata of a resource's objects. The watch cache answers unless the API
 // server could not fill it. If readsNewest is set, it then gets the newest object, which etcd answers,
-// and the oldest one, which is the most likely to need a provider that was removed.
-func (s *Server) readResource(ctx context.Context, resource schema.GroupResource, readsNewest bool) (
+// and the oldest one, which is the most likely to need a provider that was removed. If readsHistory is
+// also set, it checks that the newest object was the last one to be written.
+func (s *Server) readResource(ctx context.Context, resource schema.GroupResource, readsNewest, readsHistory bool) (
 	sample metrics.Sample, isListed bool, err error,
 ) {
 	client, err := s.newMetadataClient(ctx, resource)
@@ -125,6 +132,7 @@ func (s *Server) readResource(ctx context.Context, resource schema.GroupResource
 		return metrics.SampleSkipped, false, err
 	}
 	var oldest, newest *metav1.PartialObjectMetadata
+	var listVersion string
 	options := metav1.ListOptions{Limit: pageSize}
 	for page := 1; page == 1 || options.Continue != ""; page++ {
 		list, err := client.List(ctx, options)
@@ -134,11 +142,12 @@ func (s *Server) readResource(ctx context.Context, resource schema.GroupResource
 		if options.Continue = list.Continue; !readsNewest || page == maxPages && list.Continue != "" {
 			return metrics.SampleSkipped, true, nil
 		}
+		listVersion = list.ResourceVersion
 		for i := range list.Items {
-			if newest == nil || isNewer(&list.Items[i], newest) {
+			if newest == nil || isNewer(list.Items[i].ResourceVersion, newest.ResourceVersion) {
 				newest = &list.Items[i]
 			}
-			if oldest == nil || isNewer(oldest, &list.Items[i]) {
+			if oldest == nil || isNewer(oldest.ResourceVersion, list.Items[i].ResourceVersion) {
 				oldest = &list.Items[i]
 			}
 		}
@@ -152,11 +161,36 @@ func (s *Server) readResource(ctx context.Context, resource schema.GroupResource
 	if _, err := client.Namespace(newest.Namespace).Get(ctx, newest.Name, metav1.GetOptions{}); err != nil {
 		return metrics.SampleSkipped, true, err
 	}
+	if readsHistory && mayHaveWritesBetween(ctx, client, newest.ResourceVersion, listVersion) {
+		return metrics.SampleOutdated, true, nil
+	}
 	return metrics.SampleNewest, true, nil
 }
 
-func isNewer(a, b *metav1.PartialObjectMetadata) bool {
-	order, err := resourceversion.CompareResourceVersion(a.ResourceVersion, b.ResourceVersion)
+// mayHaveWritesBetween replays the events after the resource version first and up to last. It returns
+// false only if none of them created or updated an object.
+func mayHaveWritesBetween(ctx context.Context, client metadata.Getter, first, last string) bool {
+	history, err := client.Watch(ctx, metav1.ListOptions{ResourceVersion: first, TimeoutSeconds: new(historySeconds)})
+	if err != nil {
+		return true
+	}
+	defer history.Stop()
+	for event := range history.ResultChan() {
+		switch object, isObject := event.Object.(*metav1.PartialObjectMetadata); {
+		case !isObject: // the API server no longer has the events
+			return true
+		case isNewer(object.ResourceVersion, last):
+			return false
+		case event.Type != watch.Deleted:
+			return true
+		}
+	}
+	return false
+}
+
+// isNewer compares two resource versions.
+func isNewer(a, b string) bool {
+	order, err := resourceversion.CompareResourceVersion(a, b)
 	return err == nil && order > 0
 }
 

@@ -24,12 +24,12 @@ type Cluster struct {
 	Encryption *Encryption `json:"encryption"`
 }
 
-// Encryption is the measured state of the cluster that the kubeconfig selects. docs/manager.md
+// Encryption is the measured state of the cluster that the kubeconfig selects. docs/status.md
 // documents the fields.
 type Encryption struct {
 	// Result is pass, warn, unknown or fail.
 	Result report.Result `json:"result"`
-	// UnrelatedToPlans is true if none of the plans is known to describe this cluster, as in a management
+	// UnrelatedToPlans is true if the plans describe other clusters, as in a management
 	// cluster. Result then does not decide the exit code.
 	UnrelatedToPlans bool        `json:"unrelatedToPlans,omitempty"`
 	Resources        []Resource  `json:"resources"`
@@ -100,7 +100,7 @@ func NewEncryption(f EncryptionFacts) *Encryption {
 	switch {
 	case len(a.Findings) > 0 && (e.IsFaulty() || e.isObserved()):
 		finding := a.Findings[0]
-		e.Next = Step{Reason: string(finding.Reason), Message: formatSentence(finding.NextStep()), Command: finding.Command(f.TransitKey)}
+		e.Next = Step{Reason: string(finding.Reason), Message: health.FormatSentence(finding.NextStep()), Command: finding.Command(f.TransitKey)}
 	case !e.isObserved():
 		e.Result, e.Next = report.Unknown, Step{Message: "Run the command as a user who may get the API server's /metrics."}
 	}
@@ -224,7 +224,7 @@ func (e *Encryption) describeResult() string {
 	case e.Result == report.Unknown:
 		return "unknown"
 	}
-	return "healthy"
+	return "healthy as far as checked"
 }
 
 // describeResources groups the resources by their providers.
@@ -304,6 +304,3 @@ func (e *Encryption) describeAPIServers() string {
 	}
 	return description
 }
-
-// formatSentence turns a clause of package health into a sentence.
-func formatSentence(clause string) string { return strings.ToUpper(clause[:1]) + clause[1:] + "." }

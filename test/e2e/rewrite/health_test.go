@@ -67,3 +67,29 @@ func (c *cluster) testStoppedProvider(t *testing.T) {
 	c.rewrite(t, "--skip-space-check", "--allow-plaintext", "clusterroles").AssertExit(t, 0)
 	c.assertStoredVersion(t, "clusterroles/", "plaintext")
 }
+
+// An API server that does not encrypt Secrets considers plaintext up to date, so a rewrite writes nothing.
+func (c *cluster) testUnencryptedSecrets(t *testing.T) {
+	c.etcd = testenv.Etcd(t, framework.EtcdOptions{})
+	c.provider = testenv.Provider(t, c.bao, framework.ProviderConfig{})
+	c.api.Kill()
+	writeResources := func(resources ...string) {
+		providers := []framework.EncryptionProvider{c.kmsProvider(), framework.Identity()}
+		must.Succeed(t, framework.EncryptionConfig{{Resources: resources, Providers: providers}}.Write(c.configFile))
+	}
+	writeResources("secret", "configmaps")
+	c.api = testenv.APIServer(t, framework.APIServerOptions{Etcd: c.etcd, EncryptionConfig: c.configFile})
+	c.kubectl = testenv.Kubectl(t, c.api, framework.User{})
+	c.apply(t, `{"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a"}}`)
+	c.apply(t, `{"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "a"}}`)
+	assertStatus(t, c.kubectl, 4, "does not list Secrets")
+	c.rewrite(t, "secrets").AssertExit(t, 4, "remain in plaintext", "does not list Secrets")
+	c.assertStoredVersion(t, "secrets/", "plaintext")
+
+	writeResources("secrets", "configmaps")
+	c.restartAPIServer(t)
+	c.rewrite(t, "secrets").AssertExit(t, 0, "1 rewritten")
+	c.assertStoredVersion(t, "secrets/", "1")
+	c.rewrite(t, "secrets").AssertExit(t, 0, "0 rewritten")
+	assertStatus(t, c.kubectl, 0, "healthy as far as checked")
+}

@@ -55,6 +55,7 @@ func runScenario(t *testing.T) {
 		{"documented recovery from the alarm", c.testAlarmRecovery},
 		{"identity listed first", c.testIdentityFirst},
 		{"stopped provider", c.testStoppedProvider},
+		{"Secrets are not encrypted", c.testUnencryptedSecrets},
 	} {
 		if !t.Run(step.name, step.run) {
 			return

@@ -116,7 +116,7 @@ func (c *cluster) observePlan() verdict {
 	v := verdict{outcome: negative, output: string(next), advice: s.Next.Message + "\n" + s.Next.Command}
 	switch {
 	case meta.IsStatusConditionTrue(s.Conditions, v1alpha1.ConditionReady):
-		v.outcome = positive
+		v.outcome, v.output = positive, meta.FindStatusCondition(s.Conditions, v1alpha1.ConditionReady).Message+"\n"+v.output
 	case s.Next.WaitingFor == v1alpha1.WaitingForTime && slices.Contains(progressReasons, s.Next.Reason):
 		v.outcome = undecided
 	}

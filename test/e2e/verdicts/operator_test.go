@@ -27,7 +27,7 @@ var skills = []skill{
 	{regexp.MustCompile(`(?i)list\s+the\s+kms\s+provider\s+first|--encryption-provider-config`), func(c *cluster, _ []string) {
 		c.startAPIServer(kmsFirst)
 	}},
-	{regexp.MustCompile(`(?i)add\s+identity|list\s+identity`), func(c *cluster, _ []string) {
+	{regexp.MustCompile(`(?i)add\s+identity|list\s+identity|add\s+secrets`), func(c *cluster, _ []string) {
 		c.startAPIServer(kmsFirst)
 	}},
 	{regexp.MustCompile(`(?i)(baokms|bao-kms-manager)\s+rewrite|rewrite\s+the`), func(c *cluster, _ []string) {

@@ -202,7 +202,7 @@ var states = []state{
 			must.Succeed(c.t, c.OpenBao.WriteJWT(c.node.Provider.Files.JWT, map[string]any{"aud": "another-service"}))
 		},
 		isBroken:   true,
-		outOfScope: map[observer]string{evidence: onlyStoredData, bareStatus: nodeFilesSkipped, status: nodeFilesSkipped, plan: ""},
+		outOfScope: map[observer]string{evidence: onlyStoredData, bareStatus: nodeFilesSkipped, status: nodeFilesSkipped, plan: nodeFilesSkipped},
 	},
 	{
 		name:     "encryption was never enabled",
@@ -221,7 +221,24 @@ var states = []state{
 			c.start(kmsFirst)
 		},
 		isBroken:   true,
-		outOfScope: map[observer]string{doctor: storedDataSkipped, bareStatus: storedDataSkipped, status: storedDataSkipped, plan: ""},
+		outOfScope: map[observer]string{doctor: storedDataSkipped, bareStatus: storedDataSkipped, status: storedDataSkipped, plan: storedDataSkipped},
+	},
+	{
+		name: "Secrets are misspelled in the EncryptionConfiguration",
+		arrange: func(c *cluster) {
+			c.start(noEncryption)
+			c.startAPIServer(kmsFirst)
+			c.node.APIServer.Kill()
+			misspelled := strings.Replace(kmstest.ReadFile(c.t, c.encryptionConfig), "- secrets", "- secret\n  - configmaps", 1)
+			must.Succeed(c.t, os.WriteFile(c.encryptionConfig, []byte(misspelled), 0o600))
+			must.Succeed(c.t, c.node.APIServer.Restart(c.t.Context()))
+			c.waitForCheck("/readyz", true)
+		},
+		isBroken: true,
+		// doctor takes the file as the statement of what should be encrypted.
+		outOfScope: map[observer]string{doctor: "not used for secrets"},
+		mentions:   map[observer]string{bareStatus: "does not list secrets", status: "does not list secrets", plan: "does not list secrets"},
+		verify:     func(c *cluster) { c.waitForExitCode(4, "rewrite", "secrets", "--ignore-plans") },
 	},
 	{
 		name: "identity was removed before the rewrite",

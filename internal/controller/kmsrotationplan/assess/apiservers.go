@@ -15,7 +15,7 @@ import (
 var (
 	// plaintextWrites matches if an API server stores resources unencrypted, in which case a rewrite
 	// would decrypt them.
-	plaintextWrites = findingRule(ReasonPlaintextWrites, health.ReasonPlaintextWrites)
+	plaintextWrites = findingRule(ReasonPlaintextWrites, health.ReasonPlaintextWrites, health.ReasonSecretsOmitted)
 	providerUnused  = findingRule(ReasonProviderUnused, health.ReasonProviderNotPolled, health.ReasonKeyNotLoaded)
 	// configurationsDiffer matches if one API server might write data that the others cannot read.
 	configurationsDiffer = findingRule(ReasonConfigurationsDiffer, health.ReasonConfigurationsDiffer)

@@ -56,6 +56,8 @@ func TestAPIServersAgree(t *testing.T) {
 			isFalse, assess.ReasonProviderUnused, "cp-2"},
 		{"one writes plaintext", func(_ *fixture, a *v1alpha1.APIServerReport) { a.PlaintextResources = []string{"secrets"} },
 			isFalse, assess.ReasonPlaintextWrites, "cp-2: secrets"},
+		{"one omits Secrets", func(_ *fixture, a *v1alpha1.APIServerReport) { a.SecretsOmitted = true },
+			isFalse, assess.ReasonPlaintextWrites, "does not list Secrets on cp-2"},
 		{"one wrote plaintext of unknown resources", func(_ *fixture, a *v1alpha1.APIServerReport) { a.UnattributedPlaintext = true },
 			isUnknown, assess.ReasonUnattributedPlaintext, "cp-2"},
 		{"one is idle", func(_ *fixture, a *v1alpha1.APIServerReport) { a.WriteKeyIDHashes = nil }, isTrue, assess.ReasonActiveKeyInUse, ""},

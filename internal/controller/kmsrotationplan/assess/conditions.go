@@ -179,6 +179,7 @@ const (
 
 	ReasonKMSCheckFailed    = "KMSCheckFailed"    // an API server's KMS health check fails
 	ReasonAPIServerNotReady = "APIServerNotReady" // another readiness check of an API server fails
+	ReasonReloadFailing     = "ReloadFailing"     // an API server rejects its changed EncryptionConfiguration
 	ReasonDecryptionRefused = "DecryptionRefused" // data needs a version that is retired, blocked or lost
 	ReasonDecryptionFailed  = "DecryptionFailed"  // a provider or an API server recently failed to decrypt
 

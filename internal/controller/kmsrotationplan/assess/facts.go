@@ -26,6 +26,8 @@ func NodeFacts(name string, status v1alpha1.KMSNodeReportStatus) health.Node {
 		WriteKeyIDHashes:         server.WriteKeyIDHashes,
 		PlaintextResources:       server.PlaintextResources,
 		HasUnattributedPlaintext: server.UnattributedPlaintext,
+		OmitsSecrets:             server.SecretsOmitted,
+		IsReloadFailing:          server.ReloadFailing,
 		UnreadableResources:      server.UnreadableResources,
 	}
 	if server.Readiness != nil {

@@ -2,7 +2,6 @@ package assess
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/api/v1alpha1"
@@ -33,10 +32,8 @@ func (e *evaluation) assessHealth() health.Assessment {
 
 // describeFinding returns the message and the remedy of a finding as sentences.
 func describeFinding(f health.Finding) string {
-	return joinSentences(asSentence(sanitizeText(f.Message())), asSentence(f.NextStep()))
+	return joinSentences(health.FormatSentence(sanitizeText(f.Message())), health.FormatSentence(f.NextStep()))
 }
-
-func asSentence(clause string) string { return strings.ToUpper(clause[:1]) + clause[1:] + "." }
 
 // describeFindings describes the findings of a with one of the given reasons, or returns "".
 func describeFindings(a health.Assessment, reasons ...health.Reason) string {
@@ -126,6 +123,14 @@ func (e *evaluation) failedReadsStep() *v1alpha1.NextStep {
 	}
 	if cause := falseIf(apiServerNotReady)(e); cause.matched() {
 		return e.afterGracePeriod(e.newDoctorStep(cause, health.CheckAPIServerReady))
+	}
+	return nil
+}
+
+// failedReloadStep does not stop the settle timer, because the API server keeps its loaded configuration.
+func (e *evaluation) failedReloadStep() *v1alpha1.NextStep {
+	if cause := falseIf(findingRule(ReasonReloadFailing, health.ReasonReloadFails))(e); cause.matched() {
+		return e.afterGracePeriod(newRepairStep(cause, v1alpha1.ActionInvestigate, listReportsCommand))
 	}
 	return nil
 }

@@ -63,6 +63,19 @@ func TestRefusedDecryptionLeadsToRestoreRewriteAndScan(t *testing.T) {
 	}
 }
 
+func TestFailingReloadStallsPlanWithoutStoppingSettleTimer(t *testing.T) {
+	f := newFinishedFixture(t, func(*fixture) {})
+	f.nodes["cp-2"].apiServer.ReloadFailing = true
+	f.evaluate()
+	f.expectCondition(v1alpha1.ConditionReady, isFalse, assess.ReasonReloadFailing, "cp-2")
+	f.advance(5 * time.Minute)
+	f.expectCondition(v1alpha1.ConditionStalled, isTrue, assess.ReasonReloadFailing, "cp-2")
+	f.expectCondition(v1alpha1.ConditionRewriteSafe, isTrue, assess.ReasonSettled)
+	f.nodes["cp-2"].apiServer.ReloadFailing = false
+	f.evaluate()
+	f.expectPhase(v1alpha1.Steady)
+}
+
 func TestRefusedDecryptionClearsWhenRequestsStop(t *testing.T) {
 	f := newFinishedFixture(t, func(*fixture) {})
 	f.nodes["cp-2"].failDecryption(1, "key_id_unknown")

@@ -9,10 +9,14 @@ import (
 
 	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/api/v1alpha1"
+	"github.com/baokms/baokms/internal/health"
 )
 
 // healthConditions are the kstatus conditions, in status order.
 var healthConditions = []string{v1alpha1.ConditionReconciling, v1alpha1.ConditionStalled, v1alpha1.ConditionReady}
+
+// skippedFacts names the faults that a ready plan does not exclude.
+const skippedFacts = "The plan does not check " + health.SkippedStoredData + " or " + health.SkippedProviderFiles + "."
 
 // setNextStep records the step and derives the health conditions from it. Exactly one is True.
 func (e *evaluation) setNextStep(step *v1alpha1.NextStep, phase v1alpha1.Phase) {
@@ -25,7 +29,7 @@ func (e *evaluation) setNextStep(step *v1alpha1.NextStep, phase v1alpha1.Phase) 
 	switch step.WaitingFor {
 	case v1alpha1.WaitingForNothing:
 		ready = conditionResult{metav1.ConditionTrue, string(phase),
-			fmt.Sprintf("%s converged on version %d, and no step is required.", e.formatAllNodes(), e.key.TransitVersion)}
+			fmt.Sprintf("%s converged on version %d, and no step is required. %s", e.formatAllNodes(), e.key.TransitVersion, skippedFacts)}
 	case v1alpha1.WaitingForTime:
 		reconciling = conditionResult{metav1.ConditionTrue, ReasonWaitingForTime, step.Message}
 	case v1alpha1.WaitingForOperator:

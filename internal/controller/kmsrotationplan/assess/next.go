@@ -29,6 +29,7 @@ func (e *evaluation) chooseNextStep() (*v1alpha1.NextStep, v1alpha1.Phase) {
 		{v1alpha1.Rotating, e.promotionStep},
 		{v1alpha1.Settling, e.preflightStep},
 		{v1alpha1.Observing, e.failedReadsStep},
+		{v1alpha1.Observing, e.failedReloadStep},
 		{v1alpha1.Retiring, e.applyRetirementStep},
 		{v1alpha1.Settling, e.settleStep},
 		{v1alpha1.Rewriting, e.rewriteStep},

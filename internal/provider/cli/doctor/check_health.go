@@ -93,6 +93,7 @@ func checkAPIServerConfiguration(ctx context.Context, e *checkEnv) report.Check 
 	switch snapshot, unavailable := e.loadMetrics(); {
 	case snapshot == nil:
 		return skipWithoutMetrics(unavailable)
+	case snapshot.Facts().IsReloadFailing: // this needs no file
 	case e.opts.EncryptionConfig == "":
 		return newSkip(messageNotRequested)
 	case e.encryption == nil:
