@@ -79,6 +79,7 @@ nav:
       - rewrite.md
       - retire.md
       - migrate-key.md
+      - install/maintain.md
       - install/credentials.md
       - install/tpm.md
   - Run OpenBao:

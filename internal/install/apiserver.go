@@ -7,6 +7,7 @@ import (
 	"os"
 
 	"github.com/baokms/baokms/internal/bundle"
+	"github.com/baokms/baokms/internal/install/transition"
 )
 
 // changedPaths returns the files that a step can replace.
@@ -67,7 +68,7 @@ func (i *installer) waitUntilSettled(ctx context.Context, o observation) (err er
 }
 
 // switchAPIServer installs an EncryptionConfiguration and, unless the API server has them, the settings.
-func (i *installer) switchAPIServer(ctx context.Context, description string, content []byte) (err error) {
+func (i *installer) switchAPIServer(ctx context.Context, from, to transition.Layout, content []byte) (err error) {
 	var settings []byte
 	// An API server keeps settings that work, even if they lack an optional part.
 	restarts := !i.apiServer.hasSettings && !i.hasPredictedSettings
@@ -79,14 +80,16 @@ func (i *installer) switchAPIServer(ctx context.Context, description string, con
 	}
 	file := *i.spec.File(bundle.FinalFile)
 	file.Content = content
-	err = i.applyChange(fmt.Sprintf("Write %s (%s)", file.Target, description), func() error { return i.writeAPIServerFile(file) })
+	err = i.applyChange(fmt.Sprintf("Write %s (%s)", file.Target, describeChange(from, to)), func() error {
+		return i.writeAPIServerFile(file)
+	})
 	if err == nil && restarts {
 		err = i.writeSettings(settings)
 	}
 	if err != nil {
 		return errors.Join(err, restoreBackups(i.changedPaths()...))
 	}
-	return i.confirmChange(ctx, restarts)
+	return i.confirmChange(ctx, to, restarts)
 }
 
 // removeSettings returns the API server to the flags from before the installation.
@@ -101,7 +104,7 @@ func (i *installer) removeSettings(ctx context.Context) error {
 	if err := i.writeSettings(settings); err != nil {
 		return errors.Join(err, restoreBackups(i.changedPaths()...))
 	}
-	return i.confirmChange(ctx, true)
+	return i.confirmChange(ctx, i.goal.layout(), true)
 }
 
 func (i *installer) writeSettings(content []byte) error {
@@ -126,8 +129,9 @@ func (i *installer) writeAPIServerFile(f bundle.File) error {
 }
 
 // confirmChange waits until the API server uses the changed files.
-func (i *installer) confirmChange(ctx context.Context, restarts bool) error {
-	return i.applyChange("Wait for the API server to load the change (about a minute)", func() (err error) {
+func (i *installer) confirmChange(ctx context.Context, to transition.Layout, restarts bool) error {
+	description := fmt.Sprintf("Wait for the API server to load stage %d (about a minute)", to.Stage(i.spec.final.layout()))
+	return i.applyChange(description, func() (err error) {
 		if restarts {
 			err = i.platform.restart(ctx)
 		}

@@ -66,7 +66,7 @@ func (i *installer) applyStep(ctx context.Context, o observation, step transitio
 			return err
 		}
 	}
-	return i.switchAPIServer(ctx, describeChange(o.Current, step.Layout), content)
+	return i.switchAPIServer(ctx, o.Current, step.Layout, content)
 }
 
 // prepareProvider makes sure that the API server can rely on the provider after a step.

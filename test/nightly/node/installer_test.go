@@ -37,7 +37,7 @@ func TestInstallerResumesAsRoot(t *testing.T) {
 	n.run(nodetest.AdminEnv + initStaticPod + "workload-a")
 	original := n.readSettings()
 
-	nodetest.AssertContains(t, n.install(0, nodeBundle+" --dry-run"), "restarts the API server", "Rewrite 1 object", "defragment")
+	nodetest.AssertContains(t, n.install(0, nodeBundle+" --dry-run"), "restarts the API server", "Rewrite secrets (1)", "defragment")
 	n.run("test ! -e /etc/openbao-kms; test ! -e /var/lib/baokms-install")
 	n.assertSettings(original)
 
@@ -69,7 +69,7 @@ func (n installerNode) testProviderUpdates() {
 	before := n.run(printState)
 	n.run(nodetest.AdminEnv + "mkdir other-identity; printf '%s\\n' 'key-lineage-id: other' 'auth-role: other' > other-identity/init.yaml\n" +
 		initStaticPod + "workload-a --dir other-identity --use-existing-key")
-	nodetest.AssertContains(n.t, n.install(4, "other-identity/node.tar"), "does not match the bundle")
+	nodetest.AssertContains(n.t, n.install(4, "other-identity/node.tar"), "another identity")
 	nodetest.AssertContains(n.t, n.install(4, n.editBundle("client.pem", "CERTIFICATE", "DAMAGED")), "auth.material")
 	if after := n.run(printState); after != before {
 		n.t.Errorf("rejected bundles changed the provider from\n%s\nto\n%s", before, after)
@@ -118,9 +118,15 @@ func TestInstallerFailuresAsRoot(t *testing.T) {
 	n.run("until curl -fks https://127.0.0.1:6443/readyz; do sleep 0.2; done")
 	n.assertSettings(original)
 
+	// Stage 1 needs no peer, but stage 2 does.
+	n.run(addUnreachablePeer)
+	nodetest.AssertContains(t, n.install(4, nodeBundle), "kubeadm patch", "Stage 1", "kubectl delete node other")
+	n.assertStoredWith(aescbcPrefix)
+	n.run("kubectl delete node other")
+
 	// Stage 3 would make an object that cannot be rewritten unreadable.
 	n.run(denySecretUpdates)
-	nodetest.AssertContains(t, n.install(4, nodeBundle+" --yes"), "default/locked", "1 object(s) were not rewritten")
+	nodetest.AssertContains(t, n.install(4, nodeBundle+" --yes"), "default/locked", "were not rewritten")
 	n.assertStoredWith(kmsPrefix)
 	n.run("grep -q aescbc /etc/kubernetes/openbao-kms/encryption-config.yaml; kubectl get secret locked")
 
@@ -157,11 +163,11 @@ var installerFaults = []struct {
 		repair: "kubectl annotate node node cluster.x-k8s.io/machine-",
 	},
 	{
-		name: "unreachable peer", args: nodeBundle, exitCode: 4, message: "cannot reach the API server on other",
-		inject: `ip route add unreachable 192.0.2.9; kubectl create -f - <<< '{"apiVersion": "v1", "kind": "Node",
-			"metadata": {"name": "other", "labels": {"node-role.kubernetes.io/control-plane": ""}},
-			"status": {"addresses": [{"type": "InternalIP", "address": "192.0.2.9"}]}}'`,
-		repair: "kubectl delete node other",
+		name: "API server without root", args: nodeBundle + " --dry-run", exitCode: 4, message: "server.socketGroup",
+		// The kubelet must not see the edit.
+		inject: `pkill -STOP -x kubelet; cp ` + apiServerManifest + ` root.yaml
+			sed -i 's/^  securityContext:$/&\n    runAsUser: 999/' ` + apiServerManifest,
+		repair: "cp root.yaml " + apiServerManifest + "; pkill -CONT -x kubelet",
 	},
 	{
 		name: "unfinished run on a peer", args: nodeBundle, exitCode: 4, message: "interrupted on other",
@@ -186,6 +192,10 @@ var installerFaults = []struct {
 		repair: "test $(ls -A -I 'cluster-*' /etc/kubernetes/openbao-kms) = filler; umount /etc/kubernetes/openbao-kms",
 	},
 }
+
+const addUnreachablePeer = `ip route add unreachable 192.0.2.9; kubectl create -f - <<< '{"apiVersion": "v1", "kind": "Node",
+	"metadata": {"name": "other", "labels": {"node-role.kubernetes.io/control-plane": ""}},
+	"status": {"addresses": [{"type": "InternalIP", "address": "192.0.2.9"}]}}'`
 
 const denySecretUpdates = `
 kubectl create secret generic locked

@@ -25,3 +25,7 @@ func TestAnsibleAsRoot(t *testing.T) {
 func TestKubesprayAsRoot(t *testing.T) {
 	nodetest.RunKubespray(t, 3)
 }
+
+func TestLifecycleAsRoot(t *testing.T) {
+	nodetest.RunLifecycle(t)
+}

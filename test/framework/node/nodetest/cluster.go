@@ -52,25 +52,39 @@ type host struct {
 func newCluster(t *testing.T, size int) *cluster {
 	t.Helper()
 	c := &cluster{t: t, workstation: BootDebian(t)}
-	names := "127.0.0.1 localhost\n" + node.Address + " workstation openbao.example.net\n"
-	for i := 1; i <= size; i++ {
-		h := &host{Node: BootDebian(t), name: fmt.Sprintf("cp-%d", i), address: fmt.Sprintf("10.88.1.%d", i)}
-		c.hosts = append(c.hosts, h)
-		names += fmt.Sprintf("%s %s api.example.net\n", h.address, h.name)
-	}
-	writeNodeFile(t, c.workstation, "/etc/hosts", names)
+	c.writeHostsFiles()
 	CopyInstallFiles(t, c.workstation, t.TempDir())
 	RunTestdataScript(t, c.workstation, "workstation")
 	RunTestdataScript(t, c.workstation, "openbao")
-	publicKey := c.workstation.Run(t, "cat ~/.ssh/id_ed25519.pub")
-	for _, h := range c.hosts {
-		writeNodeFile(t, h.Node, "/etc/hosts", names)
-		writeNodeFile(t, h.Node, "/etc/ssh/authorized_keys", publicKey)
-		c.connect(h)
-		h.Run(t, "source /opt/conf/kubeadm-host/setup.sh")
-		h.importImages(t)
+	for number := 1; number <= size; number++ {
+		c.addHost(number)
 	}
 	return c
+}
+
+// addHost boots the host cp-NUMBER. It does not run kubeadm.
+func (c *cluster) addHost(number int) *host {
+	c.t.Helper()
+	h := &host{Node: BootDebian(c.t), name: fmt.Sprintf("cp-%d", number), address: fmt.Sprintf("10.88.1.%d", number)}
+	c.hosts = append(c.hosts, h)
+	c.writeHostsFiles()
+	writeNodeFile(c.t, h.Node, "/etc/ssh/authorized_keys", c.workstation.Run(c.t, "cat ~/.ssh/id_ed25519.pub"))
+	c.connect(h)
+	h.Run(c.t, "source /opt/conf/kubeadm-host/setup.sh")
+	h.importImages(c.t)
+	return h
+}
+
+func (c *cluster) writeHostsFiles() {
+	c.t.Helper()
+	names := "127.0.0.1 localhost\n" + node.Address + " workstation openbao.example.net\n"
+	for _, h := range c.hosts {
+		names += fmt.Sprintf("%s %s api.example.net\n", h.address, h.name)
+	}
+	writeNodeFile(c.t, c.workstation, "/etc/hosts", names)
+	for _, h := range c.hosts {
+		writeNodeFile(c.t, h.Node, "/etc/hosts", names)
+	}
 }
 
 // BootDebian boots a minimal Debian system with systemd and no network.

@@ -63,7 +63,7 @@ func RunFirstBoot(t *testing.T, hosts int) {
 		AssertEncryptedAndReadable(t, h.Node, "cp-1", h.name)
 	}
 	// A later ConfigMap shows that the search finds plaintext and that etcd has written the Secrets.
-	const control = "planted-configmap-value"
+	const control = configMapCanary
 	c.hosts[0].Run(t, "kubectl create configmap control --from-literal=word="+control)
 	for _, h := range c.hosts {
 		h.waitForBytes(t, etcdDatabase, control)

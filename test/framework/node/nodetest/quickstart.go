@@ -68,7 +68,7 @@ func (c *cluster) followQuickStart() {
 	// Raft encrypts only the values, so the snapshot shows the storage path of the new key.
 	c.run("tar -xzOf openbao.snap state.bin | grep -ac /policy/workload-a")
 	count++
-	c.runOnAllHosts(c.readGuide(quickStart, "install"), "The installation is complete")
+	c.runOnAllHosts(c.readGuide(quickStart, "install"), installationIsComplete)
 	if count > maxCommands {
 		c.t.Errorf("the quick start has %d commands, want at most %d", count, maxCommands)
 	}
@@ -88,7 +88,7 @@ func (c *cluster) testMissingKey() {
 	c.run(move + "transit-kms moved")
 	AssertContains(c.t, c.run("ssh cp-1 sudo kubectl baokms install || test $? = 4"), "not healthy", "transit.key")
 	c.run(move + "moved transit-kms")
-	AssertContains(c.t, c.run("ssh cp-1 sudo kubectl baokms install"), "The installation is complete")
+	AssertContains(c.t, c.run("ssh cp-1 sudo kubectl baokms install"), installationIsComplete)
 }
 
 // testUnreachablePeer blocks the connections from cp-1 to the API server of cp-3. The installer must
