@@ -89,6 +89,8 @@ type peerError struct {
 	names []string
 	// isLagging is true if the nodes only have to take their turn.
 	isLagging bool
+	// holdsLease is true if the node blocks this one only until it releases the Lease.
+	holdsLease bool
 }
 
 func (e peerError) Unwrap() error { return e.error }

@@ -8,7 +8,6 @@ import (
 	"os"
 	"runtime"
 	"slices"
-	"strings"
 	"time"
 
 	"k8s.io/client-go/tools/clientcmd"
@@ -207,8 +206,7 @@ func (i *installer) convergeOrWait(ctx context.Context) error {
 			return err
 		}
 		if i.Wait && !i.DryRun {
-			i.Log("Wait for " + strings.Join(blocked.names, ", ") + ": " + blocked.Error())
-			if i.waitForChange(ctx) {
+			if i.waitForChange(ctx, blocked) {
 				continue
 			}
 			if ctx.Err() != nil {

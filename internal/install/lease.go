@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"strings"
 	"time"
 
 	coordinationv1 "k8s.io/api/coordination/v1"
@@ -59,7 +60,7 @@ func (l *lease) acquire(ctx context.Context) error {
 		return fmt.Errorf("acquiring the Lease %s: %w", lockName, err)
 	}
 	if holder := ptr.Deref(object.Spec.HolderIdentity, ""); holder != l.server.Name {
-		return peerError{names: []string{holder}, isLagging: true, error: fmt.Errorf(
+		return peerError{names: []string{holder}, isLagging: true, holdsLease: true, error: fmt.Errorf(
 			"the installer is running or was interrupted on %s; let it finish or run it there again, or, if that node no longer exists, "+
 				"run 'kubectl --namespace kube-system delete lease %s'", holder, lockName)}
 	}
@@ -104,19 +105,27 @@ func (l *lease) release(ctx context.Context) error {
 	return nil
 }
 
-// waitForChange returns true once no node holds the Lease and the peers differ from the last
+// explainAfter is how long a wait can last before its cause is worth showing. A peer is normally
+// unreachable for a moment while it restarts.
+const explainAfter = 30 * time.Second
+
+// waitForChange returns true once another node has released the Lease, or the peers differ from the last
 // observation. It returns false if no node has made progress for the timeout.
-func (i *installer) waitForChange(ctx context.Context) bool {
-	deadline, lastRenewal := time.Now().Add(i.Timeout), ""
-	for time.Now().Before(deadline) {
+func (i *installer) waitForChange(ctx context.Context, blocked peerError) bool {
+	i.Log("Wait for " + strings.Join(blocked.names, ", "))
+	lastProgress, leaseVersion, wasHeld := time.Now(), "", blocked.holdsLease
+	for time.Since(lastProgress) < i.Timeout {
 		object, err := leases(i.local.Server).Get(ctx, lockName, metav1.GetOptions{})
 		switch {
-		case err == nil && object.ResourceVersion != lastRenewal:
-			deadline, lastRenewal = time.Now().Add(i.Timeout), object.ResourceVersion
+		case err == nil && object.ResourceVersion != leaseVersion:
+			lastProgress, leaseVersion, wasHeld = time.Now(), object.ResourceVersion, true
 		case apierrors.IsNotFound(err):
 			previous := i.lastSeen
-			if _, err := i.readCluster(ctx, serverState{}); err != nil || i.lastSeen != previous || lastRenewal != "" {
+			if _, err := i.readCluster(ctx, serverState{}); wasHeld || err != nil || i.lastSeen != previous {
 				return true
+			}
+			if time.Since(lastProgress) > explainAfter {
+				i.logOnce("Still waiting: " + blocked.Error())
 			}
 		}
 		select {

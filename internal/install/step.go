@@ -19,7 +19,7 @@ func (i *installer) prepareStep(ctx context.Context, o observation, step transit
 	if needsAPIServer && !o.isSettled() && !i.isPredicting() {
 		return false, i.waitUntilSettled(ctx, o)
 	}
-	if !isRepair {
+	if isUnreadable := step.Action == transition.Wait && len(step.Objects) > 0; !isRepair && !isUnreadable {
 		if err := i.predictStep(ctx, o, step); err != nil {
 			return false, err
 		}
@@ -33,12 +33,19 @@ func (i *installer) prepareStep(ctx context.Context, o observation, step transit
 			i.logOnce("Warning: " + err.Error())
 		}
 	}
-	// Restarting an API server that serves no requests cannot cause an outage.
-	restarts := (isRepair || step.Action == transition.AddKeys) && step.Action != transition.Wait && !i.apiServer.hasSettings
-	if !i.lease.isHeld() && (step.Action.NeedsLock() || restarts && i.local.checkReady(ctx) == nil) {
+	if !i.lease.isHeld() && (step.Action.NeedsLock() || i.isDisruptive(ctx, o, step)) {
 		return false, i.lease.acquire(ctx)
 	}
 	return true, nil
+}
+
+// isDisruptive reports whether a step restarts an API server that is in use. Only one node at a time may
+// do that.
+func (i *installer) isDisruptive(ctx context.Context, o observation, step transition.Step) bool {
+	if i.apiServer.hasSettings || o.local.err != nil {
+		return false
+	}
+	return step.Action == transition.AddKeys || step.Action == transition.Repair && i.local.checkReady(ctx) == nil
 }
 
 // applyStep performs a step that changes the API server or the stored data.
