@@ -62,6 +62,12 @@ func TestGuideChangesResources(t *testing.T) {
 	m.RunScript(s, "bao-kms-manager rewrite configmaps")
 	switchTo(bundle.FinalFile, second, first)
 	assertHealthyWithTwoNames(m, kubectl)
+
+	runOnWorkstation(t, n, strings.TrimSpace(doctest.Code(t, docs.Init, "remove-resources"))+",deployments.apps")
+	switchTo(bundle.EncryptFile, second, first)
+	switchTo(bundle.PrepareFile, plaintext, plaintext)
+	m.RunScript(s, "bao-kms-manager rewrite configmaps deployments.apps")
+	switchTo(bundle.FinalFile, plaintext, plaintext)
 }
 
 // readProviderName returns the name in etcd's value of the latest object, or "" for plaintext.
