@@ -326,13 +326,13 @@ func (c *cluster) installStep(dir *directory) output.Step {
 	case c.For == K3s, c.For == RKE2:
 		return output.Step{Text: followGuide + "install/k3s.md"}
 	}
-	step := output.Step{Text: "Install the binaries and then the bundle on one node at a time. See " + docsURL + "quick-start.md"}
+	step := output.Step{Text: "Install the binaries on each node, and then start the installer on all nodes at the same time. See " + docsURL + "quick-start.md"}
 	for _, node := range c.Nodes {
 		host := node
 		if node == anyNode {
 			host = "NODE"
 		}
-		step.Commands = append(step.Commands, "ssh "+host+" sudo kubectl baokms install - < "+shellQuote(dir.join(node+".tar")))
+		step.Commands = append(step.Commands, "ssh "+host+" sudo kubectl baokms install --wait --yes - < "+shellQuote(dir.join(node+".tar")))
 	}
 	return step
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/apiserver/encryptionconfig"
+	"github.com/baokms/baokms/internal/health"
 )
 
 // Reason codes of the EncryptionConfiguration checks.
@@ -131,6 +132,8 @@ func checkEncryptionIdentity(_ context.Context, e *checkEnv) report.Check {
 		return newSkip(messageNotRequested)
 	case e.encryption == nil:
 		return newSkipBlockedBy(encryptionKMS)
+	case len(e.encryption.ProvidersFor(encryptionconfig.Resource{Name: "secrets"})) == 0:
+		return health.Finding{Check: health.CheckAPIServerWrites, Reason: health.ReasonSecretsOmitted, Result: report.Fail}.AsCheck(health.TransitKey{})
 	}
 	resources := []string{"secrets"}
 	for _, rule := range e.encryption.Rules {

@@ -59,7 +59,7 @@ func TestEncryptionConfigurations(t *testing.T) {
 		{"intentionally unencrypted resource",
 			[]string{resourceEntry("events", identityEntry), resourceEntry("secrets", kmsEntry)}, passing, passing},
 		{"explicit core group", []string{resourceEntry("secrets.", kmsEntry)}, passing, passing},
-		{"secrets not covered", []string{resourceEntry("configmaps", kmsEntry)}, wantWarn("secrets_not_covered"), passing},
+		{"secrets not covered", []string{resourceEntry("configmaps", kmsEntry)}, wantWarn("secrets_not_covered"), wantFail("secrets_omitted", "plaintext")},
 		{"secrets excluded from the wildcard", []string{resourceEntry("secrets", identityEntry), resourceEntry("'*.*'", kmsEntry)},
 			wantWarn("secrets_not_covered"), wantFail("identity_first", "secrets")},
 		{"two entries for one resource", []string{resourceEntry("secrets", aescbcEntry), resourceEntry("secrets", kmsEntry)},
