@@ -20,8 +20,9 @@
     - name: Copy the files
       ansible.builtin.import_tasks: files.yaml
 
-    # The installer advances one host by one stage, and only after every host has reached the
-    # previous stage. Unlike throttle, this loop skips the remaining hosts after a failure.
+    # The installer advances a host as far as the other hosts allow, by at least one stage per round.
+    # Unlike throttle or --wait, this loop also restarts the providers one at a time, and skips the
+    # remaining hosts after a failure.
     - name: Run the installer in three rounds, one host at a time
       ansible.builtin.include_tasks: install.yaml
       loop: "{{ ([1] if ansible_check_mode else [1, 2, 3]) | product(ansible_play_hosts) }}"
