@@ -30,6 +30,8 @@ const (
 	TmpfilesFile = "tmpfiles.conf"
 	// KubeadmFile holds the apiServer section of a v1beta4 ClusterConfiguration.
 	KubeadmFile = "kubeadm-apiserver.yaml"
+	// RancherFile is the drop-in that holds the same settings for k3s or RKE2.
+	RancherFile = "rancher-apiserver.yaml"
 
 	// PrepareFile is the EncryptionConfiguration of stage 1, in which the provider only decrypts.
 	PrepareFile = "encryption-config-prepare.yaml"

@@ -55,7 +55,7 @@ const logHint = "check the logs of kube-apiserver and of the service that starts
 // waitUntilSettled waits for an API server that is starting, or whose files someone else has changed.
 func (i *installer) waitUntilSettled(ctx context.Context, o observation) (err error) {
 	i.Log("Wait for the API server to run with its current files")
-	if o.local.err == nil && o.local.checksum == "" && i.apiServer.hasSettings && !i.DryRun {
+	if i.apiServer.hasSettings && i.isRunningWithoutSettings(o.local) && !i.DryRun {
 		err = i.platform.restart(ctx) // an interrupted repair has added the settings
 	}
 	if err == nil {
@@ -65,6 +65,13 @@ func (i *installer) waitUntilSettled(ctx context.Context, o observation) (err er
 		return fmt.Errorf("checking this node's API server: %w; %s, and restart it if it does not reload its EncryptionConfiguration", err, logHint)
 	}
 	return nil
+}
+
+// isRunningWithoutSettings reports whether the API server has loaded what applies without the settings.
+func (i *installer) isRunningWithoutSettings(local serverState) bool {
+	_, path, err := i.platform.removeSettings()
+	original, readErr := readConfigFile(path)
+	return errors.Join(local.err, err, readErr) == nil && local.checksum == original.checksum()
 }
 
 // switchAPIServer installs an EncryptionConfiguration and, unless the API server has them, the settings.

@@ -76,7 +76,7 @@ func hasSameContent(a, b string) bool {
 // checkProviderLocation refuses to run a service from a place such as a home directory, which the unit
 // hides and which other users may be able to change.
 func (i *installer) checkProviderLocation() error {
-	if i.spec.Platform == bundle.Systemd && !slices.Contains(binDirs, filepath.Dir(i.providerPath)) {
+	if i.spec.Platform != bundle.StaticPod && !slices.Contains(binDirs, filepath.Dir(i.providerPath)) {
 		return refuse("the service cannot run %s; install it in /usr/bin, or in /opt/bin if /usr is read-only", i.providerPath)
 	}
 	return nil
@@ -135,7 +135,7 @@ func (i *installer) readServiceProgram(ctx context.Context) string {
 
 // usesOtherBinary reports whether the service runs, or would start, another binary than the checked one.
 func (i *installer) usesOtherBinary(ctx context.Context) bool {
-	if i.spec.Platform != bundle.Systemd {
+	if i.spec.Platform == bundle.StaticPod {
 		return false
 	}
 	program := i.readServiceProgram(ctx)

@@ -116,15 +116,10 @@ func (i *installer) rewriteResources(ctx context.Context, names []string) error 
 	if err := i.waitFor(ctx, func() error { return rewriter.CheckHealth(ctx) }); err != nil {
 		return err
 	}
-	space, err := i.datastore.readSpace(ctx)
-	if err != nil {
-		return err
-	}
-	if space.Quota <= 0 { // etcd reports its quota since 3.6
-		space.Quota, _ = rewriter.DiscoverQuota(ctx)
-	}
-	if err := rewriter.EnforceQuota(space); err != nil {
-		return err
+	if etcd, isEtcd := i.datastore.(*etcdClient); isEtcd {
+		if err := etcd.enforceQuota(ctx, rewriter); err != nil {
+			return err
+		}
 	}
 	served, discoveryErr := rewriter.DiscoverResources(ctx)
 	for _, name := range names {
@@ -148,14 +143,18 @@ var errCleanupDeclined = errors.New("the cleanup was declined")
 // finishInstallation removes residue from the members that this node uses, and verifies them and the
 // health of the cluster.
 func (i *installer) finishInstallation(ctx context.Context, o observation) (err error) {
+	etcd, isEtcd := i.datastore.(*etcdClient)
+	if !isEtcd {
+		return i.finishOnKine(ctx, o)
+	}
 	data := o.data
-	for n, member := range i.datastore.listMembers() {
+	for n, member := range etcd.listMembers() {
 		if n > 0 {
 			if data, err = i.scanMember(ctx, member); err != nil {
 				return err
 			}
 		}
-		if err := i.cleanAndVerifyMember(ctx, member, data.scan); errors.Is(err, errCleanupDeclined) {
+		if err := i.cleanAndVerifyMember(ctx, etcd, member, data.scan); errors.Is(err, errCleanupDeclined) {
 			i.result.Next = "etcd and its new backups can still contain the old data. To remove it, run the command again with --yes."
 			return nil
 		} else if err != nil {
@@ -165,12 +164,7 @@ func (i *installer) finishInstallation(ctx context.Context, o observation) (err 
 	if i.isPredicting() {
 		return nil
 	}
-	if !i.DryRun { // other nodes may need the Lease to become healthy
-		if err := i.lease.release(ctx); err != nil {
-			return err
-		}
-	}
-	if err := i.verifyHealth(ctx, o); err != nil {
+	if err := i.releaseAndVerifyHealth(ctx, o); err != nil {
 		return err
 	}
 	i.result.Complete = true
@@ -182,7 +176,44 @@ func (i *installer) finishInstallation(ctx context.Context, o observation) (err 
 	return removeFile(cleanupMarkerPath)
 }
 
-func (i *installer) cleanAndVerifyMember(ctx context.Context, member string, scan evidence.Evidence) error {
+// finishOnKine replaces finishInstallation for a database that the installer cannot clean. The node is
+// not complete for as long as the scan finds old values.
+func (i *installer) finishOnKine(ctx context.Context, o observation) error {
+	const guide = "docs/verify-encryption.md#remove-residual-plaintext-from-kine"
+	if i.isPredicting() {
+		return nil
+	}
+	if err := i.releaseAndVerifyHealth(ctx, o); err != nil {
+		return err
+	}
+	if scan := o.data.scan; scan.Verdict.Result == report.Fail && !hasFailed(scan, evidence.CheckLive) {
+		i.result.Verdict = report.Fail
+		i.result.Next = "The objects are encrypted, but the database and its new backups still contain their old values, " +
+			"which install cannot remove. Follow " + guide + ", and then run the command again."
+		return nil
+	}
+	if err := i.recordVerdict(i.datastore.listMembers()[0], o.data.scan); err != nil {
+		return err
+	}
+	i.result.Complete = true
+	if !exists(cleanupMarkerPath) || i.DryRun {
+		return nil
+	}
+	i.result.Next = "Take a new backup. Older backups, and the database's logs and free space, can still contain the old data; see " + guide + "."
+	return removeFile(cleanupMarkerPath)
+}
+
+// releaseAndVerifyHealth releases the Lease first, because other nodes may need it to become healthy.
+func (i *installer) releaseAndVerifyHealth(ctx context.Context, o observation) error {
+	if !i.DryRun {
+		if err := i.lease.release(ctx); err != nil {
+			return err
+		}
+	}
+	return i.verifyHealth(ctx, o)
+}
+
+func (i *installer) cleanAndVerifyMember(ctx context.Context, etcd *etcdClient, member string, scan evidence.Evidence) error {
 	if !exists(cleanupMarkerPath) && scan.Verdict.Result != report.Fail {
 		return i.recordVerdict(member, scan)
 	}
@@ -197,7 +228,7 @@ func (i *installer) cleanAndVerifyMember(ctx context.Context, member string, sca
 	err := i.applyChange("Compact and defragment etcd at "+member, func() error {
 		ctx, cancel := context.WithTimeout(ctx, i.Timeout)
 		defer cancel()
-		return i.datastore.cleanMember(ctx, member, scan)
+		return etcd.cleanMember(ctx, member, scan)
 	})
 	if err != nil || i.DryRun {
 		return err
@@ -214,11 +245,11 @@ func (i *installer) recordVerdict(endpoint string, scan evidence.Evidence) error
 	result := verdict.Result
 	switch {
 	case result == report.Fail:
-		return refuse("etcd at %s did not pass verification; see docs/verify-encryption.md\n%s", endpoint, scan.Text())
+		return refuse("the datastore at %s did not pass verification; see docs/verify-encryption.md\n%s", endpoint, scan.Text())
 	case result == report.Unknown && len(verdict.CoveredResources) == 0:
 		result = report.Skip // A new cluster has nothing to verify.
 	case result != report.Pass:
-		return refuse("etcd at %s did not pass verification: %w; see docs/verify-encryption.md\n%s",
+		return refuse("the datastore at %s did not pass verification: %w; see docs/verify-encryption.md\n%s",
 			endpoint, ErrVerdictUnknown, scan.Text())
 	}
 	for _, check := range verdict.Checks {

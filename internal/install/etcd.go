@@ -57,12 +57,17 @@ func newEtcdClient(s etcdSettings) (*etcdClient, error) {
 
 func (c *etcdClient) listMembers() []string { return c.endpoints }
 
-func (c *etcdClient) readSpace(ctx context.Context) (rewrite.Space, error) {
+// enforceQuota keeps a rewrite from filling the database.
+func (c *etcdClient) enforceQuota(ctx context.Context, rewriter *rewrite.Rewriter) error {
 	status, err := c.readStatus(ctx, c.endpoints[0])
 	if err != nil {
-		return rewrite.Space{}, err
+		return err
 	}
-	return rewrite.Space{Size: status.DbSize, Quota: status.DbSizeQuota}, nil
+	space := rewrite.Space{Size: status.DbSize, Quota: status.DbSizeQuota}
+	if space.Quota <= 0 { // etcd reports its quota since 3.6
+		space.Quota, _ = rewriter.DiscoverQuota(ctx)
+	}
+	return rewriter.EnforceQuota(space)
 }
 
 func (c *etcdClient) readStatus(ctx context.Context, endpoint string) (*clientv3.StatusResponse, error) {

@@ -76,7 +76,7 @@ func (i *installer) observeHealth(ctx context.Context, startup []report.Check, o
 	node := health.Node{Name: i.result.Node, Startup: &health.Startup{Checks: startup}, Provider: i.readProvider(ctx)}
 	if i.local == nil {
 		if node.Provider != nil {
-			node.Provider.IsUnused = false // kubeadm has yet to start the API server
+			node.Provider.IsUnused = false // the API server has yet to start
 		}
 		return health.Facts{Nodes: []health.Node{node}}, nil
 	}

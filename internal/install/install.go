@@ -63,12 +63,13 @@ type Result struct {
 	Changed bool             `json:"changed"`
 	// Complete is true if this node needs no further run.
 	Complete bool `json:"complete"`
-	// FirstBoot is true if the node was prepared for kubeadm init or kubeadm join.
+	// FirstBoot is true if the node was prepared for the first start of its API server.
 	FirstBoot bool `json:"firstBoot,omitempty"`
 	// WaitingFor lists the nodes whose stage or unfinished run prevented this run from proceeding.
 	WaitingFor []string `json:"waitingFor"`
 	// Verdict is the result of the final etcd scan, ignoring fragments. It is skip if the cluster
-	// has no objects to encrypt, and empty if there was no such scan.
+	// has no objects to encrypt, and empty if there was no such scan. It is fail only if kine's
+	// database awaits its manual cleanup.
 	Verdict report.Result `json:"verdict,omitempty"`
 	// Next tells the operator how to continue.
 	Next string `json:"next,omitempty"`
@@ -134,7 +135,7 @@ func (i *installer) reconcileNode(ctx context.Context) (err error) {
 	if err := i.loadBundle(); err != nil {
 		return err
 	}
-	if i.platform, err = i.newPlatform(); err != nil {
+	if i.platform, err = i.newPlatform(ctx); err != nil {
 		return err
 	}
 	if err := i.identifyNode(); err != nil {
@@ -231,7 +232,7 @@ func (i *installer) converge(ctx context.Context) error {
 	for previous := (transition.Step{}); err == nil; {
 		var step transition.Step
 		if step, err = transition.Decide(o.Facts); err != nil {
-			return refusal{err}
+			return i.explainDecision(err)
 		}
 		var isFresh bool
 		if isFresh, err = i.prepareStep(ctx, o, step); err != nil {

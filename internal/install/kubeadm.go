@@ -45,6 +45,8 @@ func newKubeadm(i *installer) (*kubeadm, error) {
 
 func (*kubeadm) defaultKubeconfig() string { return "/etc/kubernetes/admin.conf" }
 
+func (*kubeadm) kubeletKubeconfig() string { return "/etc/kubernetes/kubelet.conf" }
+
 func (*kubeadm) settingsPath() string { return manifestPath }
 
 // restart does nothing, because the kubelet watches the manifest.
@@ -64,8 +66,8 @@ func (k *kubeadm) readAPIServer() (*apiServer, error) {
 	case !errors.Is(err, fs.ErrNotExist):
 		return nil, err
 	case exists("/var/lib/rancher/k3s/server") || exists("/var/lib/rancher/rke2/server"):
-		return nil, refuse("k3s or RKE2 manages this node's API server, but the bundle is for kubeadm; follow docs/install/k3s.md")
-	case exists(kubeletKubeconfig):
+		return nil, refuse("k3s or RKE2 manages this node's API server, but the bundle is for kubeadm; follow " + rancherGuide)
+	case exists(k.kubeletKubeconfig()):
 		return nil, refuse("this node belongs to a cluster, but %s is missing; use a control-plane node, or restore the manifest", manifestPath)
 	}
 	return nil, nil //nolint:nilnil // The node has no API server yet.
@@ -97,6 +99,9 @@ func (*kubeadm) prepareFirstBoot() (string, error) {
 	return "Run 'kubeadm join --control-plane' to add the node to an encrypted cluster. " +
 		"For a new cluster, add " + bundle.KubeadmFile + " from the bundle to the ClusterConfiguration, then run 'kubeadm init'.", nil
 }
+
+// cancelFirstBoot does nothing, because kubeadm takes the settings from the operator or the cluster.
+func (*kubeadm) cancelFirstBoot() error { return nil }
 
 // addSettings also saves the flags that the settings replace.
 func (k *kubeadm) addSettings() ([]byte, error) {

@@ -32,8 +32,6 @@ const (
 	nodeLockPath      = "/run/baokms-install.lock"
 )
 
-const kubeletKubeconfig = "/etc/kubernetes/kubelet.conf"
-
 func writeState(path string, content []byte) error {
 	return writeFile(bundle.File{Target: path, Mode: 0o600, Content: content})
 }
@@ -83,7 +81,7 @@ func (i *installer) identifyNode() error {
 	if err != nil {
 		return fmt.Errorf("reading the hostname: %w", err)
 	}
-	if i.result.Node = readKubeletName(); i.result.Node == "" {
+	if i.result.Node = readKubeletName(i.platform.kubeletKubeconfig()); i.result.Node == "" {
 		i.result.Node = strings.ToLower(hostname)
 	}
 	wanted := i.spec.Node
@@ -100,8 +98,8 @@ func (i *installer) identifyNode() error {
 }
 
 // readKubeletName returns the node name in the kubelet's client certificate, or "" if there is none.
-func readKubeletName() string {
-	config, err := clientcmd.BuildConfigFromFlags("", kubeletKubeconfig)
+func readKubeletName(kubeconfig string) string {
+	config, err := clientcmd.BuildConfigFromFlags("", kubeconfig)
 	if err != nil || rest.LoadTLSFiles(config) != nil {
 		return ""
 	}
@@ -119,6 +117,9 @@ func readKubeletName() string {
 // prepareNewNode handles a node without an API server, before it creates or joins a cluster.
 func (i *installer) prepareNewNode(ctx context.Context) (err error) {
 	if i.Rollback {
+		if err := i.platform.cancelFirstBoot(); err != nil {
+			return err
+		}
 		return i.finishRollback(ctx)
 	}
 	// The node may have been reset, or its API server may only have been stopped.

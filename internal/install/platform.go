@@ -5,7 +5,6 @@ import (
 
 	"github.com/baokms/baokms/internal/bundle"
 	"github.com/baokms/baokms/internal/evidence"
-	"github.com/baokms/baokms/internal/rewrite"
 )
 
 // platform adapts the installer to the software that runs a node's API server. The settings are the
@@ -13,6 +12,8 @@ import (
 type platform interface {
 	// defaultKubeconfig returns the path of the administrator's kubeconfig.
 	defaultKubeconfig() string
+	// kubeletKubeconfig returns the path of the kubelet's kubeconfig, which identifies the Node.
+	kubeletKubeconfig() string
 	// readAPIServer returns how the API server starts next, or nil if the node has none yet.
 	readAPIServer() (*apiServer, error)
 	// openDatastore returns the API server's datastore without connecting to it.
@@ -20,6 +21,8 @@ type platform interface {
 	// prepareFirstBoot arranges for a node without an API server to start one with the settings. It
 	// returns the operator's next step.
 	prepareFirstBoot() (next string, err error)
+	// cancelFirstBoot undoes prepareFirstBoot.
+	cancelFirstBoot() error
 
 	// settingsPath returns the file that holds the settings.
 	settingsPath() string
@@ -41,10 +44,12 @@ type platform interface {
 	shareSettings(ctx context.Context, isEnabled bool) error
 }
 
-func (i *installer) newPlatform() (platform, error) {
+func (i *installer) newPlatform(ctx context.Context) (platform, error) {
 	switch i.spec.Platform {
 	case bundle.Systemd, bundle.StaticPod:
 		return newKubeadm(i)
+	case bundle.K3s, bundle.RKE2:
+		return newRancher(ctx, i)
 	default:
 		return nil, refuse("the bundle is for %s, which install does not support; follow that platform's guide in docs/install", i.spec.Platform)
 	}
@@ -64,16 +69,13 @@ type apiServer struct {
 	groups []int64
 }
 
-// datastore is the etcd cluster or kine database of this node's API server.
+// datastore is the etcd cluster or kine database of this node's API server. Only an *etcdClient has a
+// quota and can be cleaned.
 type datastore interface {
 	// listMembers returns the names of the copies that this API server uses. There is at least one, and
 	// no name contains a password.
 	listMembers() []string
 	// scanMember reads one copy. It sets options.Prefix.
 	scanMember(ctx context.Context, member string, options evidence.Options) (evidence.Evidence, error)
-	// readSpace returns the size and the quota of the database. A quota of 0 is unknown.
-	readSpace(ctx context.Context) (rewrite.Space, error)
-	// cleanMember removes the discarded values that a scan with a verdict has found.
-	cleanMember(ctx context.Context, member string, scan evidence.Evidence) error
 	Close() error
 }

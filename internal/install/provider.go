@@ -167,7 +167,7 @@ func (i *installer) restoreProvider(ctx context.Context, targets []string) error
 
 // requestRestart restarts the provider with the installed unit or manifest. A stopped service stays stopped.
 func (i *installer) requestRestart(ctx context.Context) (err error) {
-	if i.spec.Platform == bundle.Systemd {
+	if i.spec.Platform != bundle.StaticPod {
 		return runCommand(ctx, "systemctl", "try-restart", i.spec.Service)
 	}
 	file := i.spec.serviceFile()
@@ -189,7 +189,7 @@ func annotateRestart(manifest []byte) ([]byte, error) {
 }
 
 func (i *installer) restoreProviderFiles(ctx context.Context, targets []string) error {
-	hasNewUnit := i.spec.Platform == bundle.Systemd && exists(backupPath(i.spec.serviceFile().Target))
+	hasNewUnit := i.spec.Platform != bundle.StaticPod && exists(backupPath(i.spec.serviceFile().Target))
 	if i.DryRun {
 		return nil
 	}
@@ -244,7 +244,7 @@ func (i *installer) configureAndStartProvider(ctx context.Context, files []bundl
 
 // canStartProvider is false for a static pod until kubeadm starts the kubelet.
 func (i *installer) canStartProvider() bool {
-	return i.spec.Platform == bundle.Systemd || i.apiServer != nil
+	return i.spec.Platform != bundle.StaticPod || i.apiServer != nil
 }
 
 func (i *installer) startProvider(ctx context.Context, restart bool) error {
@@ -253,7 +253,7 @@ func (i *installer) startProvider(ctx context.Context, restart bool) error {
 		return err
 	}
 	hint := "check that the image is available on this node, and read the pod's log with crictl"
-	if i.spec.Platform == bundle.Systemd {
+	if i.spec.Platform != bundle.StaticPod {
 		hint = "see 'journalctl -u " + i.spec.Service + "'"
 		if err := i.restartService(ctx); err != nil {
 			return err
@@ -292,7 +292,7 @@ func (i *installer) writeServiceFile(restart bool) (err error) {
 			return err
 		}
 	}
-	if i.spec.Platform == bundle.Systemd {
+	if i.spec.Platform != bundle.StaticPod {
 		file.Content = replaceMissingProgram(file.Content, i.providerPath, func(program string) bool { return resolveProgram(program) != "" })
 	} else if restart {
 		file.Content, err = annotateRestart(file.Content)

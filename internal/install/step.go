@@ -120,6 +120,15 @@ func describeChange(from, to transition.Layout) string {
 	return strings.Join(parts, "; ")
 }
 
+// explainDecision returns the refusal for an error of transition.Decide. If the bundle lacks a key, it
+// names the API server's file, because a node can have others that look like it.
+func (i *installer) explainDecision(err error) error {
+	if request, ok := errors.AsType[*transition.RequestError](err); ok && request.Request == transition.KeyRemoval {
+		return refuse("the API server uses %s, but %w", i.apiServer.configPath, err)
+	}
+	return refusal{err}
+}
+
 // explainWait returns the peerError for a step that other nodes block.
 func (o observation) explainWait(step transition.Step) error {
 	if o.cluster.err != nil {

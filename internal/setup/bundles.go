@@ -40,8 +40,7 @@ func (c *cluster) buildBundle(node string, files map[string][]byte) (*bundle.Bun
 		b.addTalosPatches()
 	case K3s, RKE2:
 		b.addHostFiles()
-		b.addPlatformFile(rancherFile, fmt.Sprintf(rancherPath, c.For))
-		b.addPlatformFile(rancherScriptFile, "")
+		b.addPlatformFile(bundle.RancherFile, fmt.Sprintf(rancherPath, c.For))
 	default:
 		b.addHostFiles()
 		b.addTemplate(markerFile, bundle.File{

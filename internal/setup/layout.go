@@ -83,8 +83,6 @@ const (
 	unitFile           = "bao-kms-provider.service"
 	manifestFile       = "bao-kms-provider.yaml"
 	markerFile         = "cluster" // followed by a hyphen and the cluster's name
-	rancherFile        = "rancher-apiserver.yaml"
-	rancherScriptFile  = "install.sh"
 	talosAPIServerFile = "talos-apiserver.yaml"
 	talosFilesFile     = "talos-files.yaml"
 	talosPodFile       = "talos-provider.yaml"

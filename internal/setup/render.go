@@ -21,9 +21,8 @@ import (
 //go:embed templates
 var templates embed.FS
 
-// parsedTemplates provides the functions quote and quoteall for YAML values, and shell for shell
-// words. A template may leave a value unquoted only if it is a constant or validation has
-// restricted its syntax.
+// parsedTemplates provides the functions quote and quoteall for YAML values. A template may leave a
+// value unquoted only if it is a constant or validation has restricted its syntax.
 var parsedTemplates = template.Must(template.New("").Funcs(template.FuncMap{
 	// For valid UTF-8, a Go string literal is also a valid YAML string.
 	"quote": strconv.Quote,
@@ -37,7 +36,6 @@ var parsedTemplates = template.Must(template.New("").Funcs(template.FuncMap{
 		}
 		return "[" + strings.Join(quoted, ", ") + "]"
 	},
-	"shell": shellQuote,
 	// indent indents all lines but the first.
 	"indent": func(width int, text string) string {
 		return strings.ReplaceAll(strings.TrimSpace(text), "\n", "\n"+strings.Repeat(" ", width))

@@ -181,8 +181,8 @@ func TestDistributions(t *testing.T) {
 		dir, _ := mustInit(t, o)
 		for _, f := range readBundle(t, dir, anyNode).Files {
 			got := readFile(t, filepath.Join(dir, f.Name))
-			if f.Name != rancherFile {
-				if f.Name != rancherScriptFile && f.Role != bundle.RoleRecovery && got != readFile(t, filepath.Join(systemdDir, f.Name)) {
+			if f.Name != bundle.RancherFile {
+				if f.Role != bundle.RoleRecovery && got != readFile(t, filepath.Join(systemdDir, f.Name)) {
 					t.Errorf("%s: %s differs from the systemd variant", name, f.Name)
 				}
 				continue
@@ -197,7 +197,7 @@ func TestDistributions(t *testing.T) {
 				t.Errorf("%s: got %q, error %v; want an encryption-provider-config argument", name, lists, err)
 			}
 		}
-		if _, err := os.Stat(filepath.Join(dir, rancherFile)); err != nil {
+		if _, err := os.Stat(filepath.Join(dir, bundle.RancherFile)); err != nil {
 			t.Error(err)
 		}
 	}

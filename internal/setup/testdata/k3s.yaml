@@ -1,4 +1,4 @@
-# kube-apiserver settings for k3s. Install this file on every server as
+# kube-apiserver settings for k3s. The installer writes this file to
 #   /etc/rancher/k3s/config.yaml.d/openbao-kms.yaml
 # The + suffix appends to the values from config.yaml and earlier drop-in files. Files that sort
 # after this one must also use +, or they override these values.

@@ -1,4 +1,4 @@
-# kube-apiserver settings for RKE2. Install this file on every server as
+# kube-apiserver settings for RKE2. The installer writes this file to
 #   /etc/rancher/rke2/config.yaml.d/openbao-kms.yaml
 # The + suffix appends to the values from config.yaml and earlier drop-in files. Files that sort
 # after this one must also use +, or they override these values.
@@ -7,6 +7,8 @@ kube-apiserver-arg+:
 # The API server reloads a changed file within a minute and ignores an invalid one.
 - encryption-provider-config-automatic-reload=true
 kube-apiserver-extra-mount+:
+# RKE2 mounts the flag's file by itself, but the API server sees a replaced file only if its
+# directory is mounted too.
 - /etc/kubernetes/openbao-kms:/etc/kubernetes/openbao-kms:ro
 # Mount the directory, because the provider re-creates the socket when it restarts.
 - /run/openbao-kms:/run/openbao-kms:ro

@@ -176,12 +176,6 @@ const (
 	probeCommand   = "runuser -u openbao-kms -- bao-kms-provider probe"
 )
 
-// installCommands holds the command that installs a bundle from standard input, by platform.
-var installCommands = map[string]string{
-	bundle.Systemd: installCommand,
-	bundle.K3s:     "mkdir -p /run/bundle; tar -x -C /run/bundle; sh /run/bundle/install.sh first-boot",
-}
-
 // checkLogin returns the result of doctor's login with the machine's files and TPM.
 func (m *machine) checkLogin(t *testing.T) report.Check {
 	t.Helper()
@@ -257,32 +251,27 @@ func TestCopyOfDiskCannotLogInAsRoot(t *testing.T) {
 
 func TestNewNodeIsInstalledWithTPMKeyAsRoot(t *testing.T) {
 	t.Parallel()
-	for platform, command := range installCommands {
-		t.Run(platform, func(t *testing.T) {
-			t.Parallel()
-			node := boot(t, "cp-1", newDisk(t), startEmulator(t))
-			w := newWorkstation(t, "--for", platform, "--nodes", "cp-1", "--enroll", writeRequest(t, []byte(node.run(t, nil, requestCommand))))
+	node := boot(t, "cp-1", newDisk(t), startEmulator(t))
+	w := newWorkstation(t, "--nodes", "cp-1", "--enroll", writeRequest(t, []byte(node.run(t, nil, requestCommand))))
 
-			node.run(t, nil, "mv "+bundle.TPMKeyPath+" /run/key")
-			_, err := node.try(t, w.archive(t, "cp-1"), command)
-			assertMentions(t, err, bundle.TPMKeyPath, "tpm-request")
-			node.run(t, nil, "mv /run/key "+bundle.TPMKeyPath)
-			node.run(t, w.archive(t, "cp-1"), command)
-			node.run(t, nil, probeCommand)
+	node.run(t, nil, "mv "+bundle.TPMKeyPath+" /run/key")
+	_, err := node.try(t, w.archive(t, "cp-1"), installCommand)
+	assertMentions(t, err, bundle.TPMKeyPath, "tpm-request")
+	node.run(t, nil, "mv /run/key "+bundle.TPMKeyPath)
+	node.run(t, w.archive(t, "cp-1"), installCommand)
+	node.run(t, nil, probeCommand)
 
-			// The machine has no systemd that would apply the unit.
-			unit := node.run(t, nil, "cat /etc/systemd/system/bao-kms-provider.service")
-			if strings.Contains(unit, "\nPrivateDevices=") || !strings.Contains(unit, "\nDevicePolicy=closed\nDeviceAllow=/dev/tpmrm0 rw\n") {
-				t.Errorf("the unit does not allow exactly the TPM:\n%s", unit)
-			}
-			if !strings.Contains(unit, "\nWants=modprobe@tpm.service\nAfter=modprobe@tpm.service\n") {
-				t.Errorf("the unit would deny a TPM whose driver loads after the service has started:\n%s", unit)
-			}
-			node.run(t, nil, "gpasswd --delete openbao-kms tss")
-			if c := node.checkLogin(t); c.Reason != "tpm_failed" || !strings.Contains(c.NextStep, "group") {
-				t.Errorf("auth.login = %+v, want a denied access to the TPM", c)
-			}
-		})
+	// The machine has no systemd that would apply the unit.
+	unit := node.run(t, nil, "cat /etc/systemd/system/bao-kms-provider.service")
+	if strings.Contains(unit, "\nPrivateDevices=") || !strings.Contains(unit, "\nDevicePolicy=closed\nDeviceAllow=/dev/tpmrm0 rw\n") {
+		t.Errorf("the unit does not allow exactly the TPM:\n%s", unit)
+	}
+	if !strings.Contains(unit, "\nWants=modprobe@tpm.service\nAfter=modprobe@tpm.service\n") {
+		t.Errorf("the unit would deny a TPM whose driver loads after the service has started:\n%s", unit)
+	}
+	node.run(t, nil, "gpasswd --delete openbao-kms tss")
+	if c := node.checkLogin(t); c.Reason != "tpm_failed" || !strings.Contains(c.NextStep, "group") {
+		t.Errorf("auth.login = %+v, want a denied access to the TPM", c)
 	}
 }
 

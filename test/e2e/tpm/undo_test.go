@@ -23,31 +23,26 @@ func findUndoArguments(t *testing.T, output string) []string {
 // The cluster has a single node, which cannot be removed and added again.
 func TestEnrollmentIsUndoneAfterFailedInstallationAsRoot(t *testing.T) {
 	t.Parallel()
-	for platform, command := range installCommands {
-		t.Run(platform, func(t *testing.T) {
-			t.Parallel()
-			chip := startEmulator(t)
-			w, node := newWorkstation(t, "--for", platform, "--nodes", "cp-1"), boot(t, "cp-1", newDisk(t), chip)
-			node.run(t, w.archive(t, "cp-1"), command)
-			const readCredential = "cat /etc/openbao-kms/client*"
-			credential := node.run(t, nil, readCredential)
-			output := w.init(t, "--enroll", writeRequest(t, []byte(node.run(t, nil, requestCommand))))
+	chip := startEmulator(t)
+	w, node := newWorkstation(t, "--nodes", "cp-1"), boot(t, "cp-1", newDisk(t), chip)
+	node.run(t, w.archive(t, "cp-1"), installCommand)
+	const readCredential = "cat /etc/openbao-kms/client*"
+	credential := node.run(t, nil, readCredential)
+	output := w.init(t, "--enroll", writeRequest(t, []byte(node.run(t, nil, requestCommand))))
 
-			chip.Kill()
-			_, err := node.try(t, w.archive(t, "cp-1"), command)
-			assertMentions(t, err, "/dev/tpmrm0", "token expires", "tpm.md#undo-an-enrollment")
-			if node.run(t, nil, readCredential) != credential {
-				t.Error("the failed installation has replaced the node's credential")
-			}
-
-			w.init(t, findUndoArguments(t, output)...)
-			if c := node.checkLogin(t); c.Result != report.Pass {
-				t.Errorf("auth.login = %+v, want that the node logs in with its installed files", c)
-			}
-			node.run(t, w.archive(t, "cp-1"), command)
-			node.run(t, nil, probeCommand)
-		})
+	chip.Kill()
+	_, err := node.try(t, w.archive(t, "cp-1"), installCommand)
+	assertMentions(t, err, "/dev/tpmrm0", "token expires", "tpm.md#undo-an-enrollment")
+	if node.run(t, nil, readCredential) != credential {
+		t.Error("the failed installation has replaced the node's credential")
 	}
+
+	w.init(t, findUndoArguments(t, output)...)
+	if c := node.checkLogin(t); c.Result != report.Pass {
+		t.Errorf("auth.login = %+v, want that the node logs in with its installed files", c)
+	}
+	node.run(t, w.archive(t, "cp-1"), installCommand)
+	node.run(t, nil, probeCommand)
 }
 
 func TestEnrollmentIsUndoneThroughAnotherTeam(t *testing.T) {

@@ -2,7 +2,6 @@ package nodetest
 
 import (
 	"embed"
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -30,6 +29,19 @@ const InstallPlugin = "ln -sf " + node.InstallDir + "/bao-kms-manager /usr/local
 // project's binaries and a release.
 func CopyInstallFiles(t *testing.T, n *node.Node, dir string) {
 	t.Helper()
+	CopyBinaries(t, n, dir)
+	release, err := buildRelease()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := os.CopyFS(n.Path(node.InstallDir+"/release"), os.DirFS(release)); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// CopyBinaries is like CopyInstallFiles without the release, which takes long to build.
+func CopyBinaries(t *testing.T, n *node.Node, dir string) {
+	t.Helper()
 	servers, err := framework.FindBinaries()
 	if err != nil {
 		t.Fatal(err)
@@ -56,11 +68,7 @@ func CopyInstallFiles(t *testing.T, n *node.Node, dir string) {
 			t.Fatal(err)
 		}
 	}
-	release, err := buildRelease()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := errors.Join(os.CopyFS(n.Path(node.InstallDir), os.DirFS(dir)), os.CopyFS(n.Path(node.InstallDir+"/release"), os.DirFS(release))); err != nil {
+	if err := os.CopyFS(n.Path(node.InstallDir), os.DirFS(dir)); err != nil {
 		t.Fatal(err)
 	}
 }
