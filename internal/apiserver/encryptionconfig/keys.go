@@ -4,8 +4,6 @@ import (
 	"bytes"
 	"crypto/sha256"
 	"fmt"
-
-	"go.yaml.in/yaml/v3"
 )
 
 // Key is one way to store values: identity, a KMS provider, or one key of a provider with local keys.
@@ -71,33 +69,4 @@ func (p Provider) Keys() (keys []Key) {
 		keys = append(keys, Key{Type: p.Type, Name: key.name, Material: fmt.Sprintf("%x", sha256.Sum256([]byte(key.secret)))})
 	}
 	return keys
-}
-
-// FindSource returns an element for a providers list that has only the given key, or nil if c lacks
-// that key. The element contains the secret of a local key.
-func (c *Config) FindSource(wanted Key) *yaml.Node {
-	for _, provider := range c.Providers() {
-		for i, key := range provider.Keys() {
-			switch {
-			case key != wanted:
-			case len(provider.keys) == 0:
-				return provider.Source()
-			default:
-				keys := &yaml.Node{Kind: yaml.SequenceNode, Content: []*yaml.Node{
-					newMapping(newString("name"), newString(key.Name), newString("secret"), newString(provider.keys[i].secret)),
-				}}
-				return newMapping(newString(string(key.Type)), newMapping(newString("keys"), keys))
-			}
-		}
-	}
-	return nil
-}
-
-func newMapping(content ...*yaml.Node) *yaml.Node {
-	return &yaml.Node{Kind: yaml.MappingNode, Content: content}
-}
-
-// newString returns a quoted scalar, which no YAML version reads as another type.
-func newString(text string) *yaml.Node {
-	return &yaml.Node{Kind: yaml.ScalarNode, Style: yaml.DoubleQuotedStyle, Value: text}
 }

@@ -1,13 +1,9 @@
 package transition
 
 import (
-	"bytes"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
-
-	"go.yaml.in/yaml/v3"
 
 	"github.com/baokms/baokms/internal/apiserver/encryptionconfig"
 )
@@ -18,62 +14,25 @@ var ErrInexpressible = errors.New("the resources cannot change separately, becau
 
 const header = `# kubectl baokms install wrote this file as a step toward the bundle's final configuration. Run that
 # command again to continue. The file can contain keys, so keep it secret.
-apiVersion: apiserver.config.k8s.io/v1
-kind: EncryptionConfiguration
 `
 
-// rule is an element of an EncryptionConfiguration's resources list.
-type rule struct {
-	resources []string
-	keys      []key
-}
+type rule = encryptionconfig.KeyRule
 
 // Render returns an EncryptionConfiguration with the layout l, which must not be empty. It copies each
 // provider from the first source that has it.
 func (l Layout) Render(sources ...*encryptionconfig.Config) ([]byte, error) {
-	type element struct {
-		Resources []string     `yaml:"resources"`
-		Providers []*yaml.Node `yaml:"providers"`
-	}
 	rules, err := l.arrangeRules()
 	if err != nil {
 		return nil, err
 	}
-	var elements []element
-	for _, r := range rules {
-		e := element{Resources: r.resources}
-		for _, k := range r.keys {
-			source, err := findSource(k, sources)
-			if err != nil {
-				return nil, err
-			}
-			e.Providers = append(e.Providers, source)
-		}
-		elements = append(elements, e)
+	content, err := encryptionconfig.Marshal(rules, sources...)
+	if err != nil {
+		return nil, err
 	}
-	content := bytes.NewBufferString(header)
-	encoder := yaml.NewEncoder(content)
-	encoder.SetIndent(2)
-	if errors.Join(encoder.Encode(map[string]any{"resources": elements}), encoder.Close()) != nil {
-		return nil, errors.New("the providers cannot be copied; remove YAML tags from the file") // the error may quote a key
-	}
-	if parsed, err := encryptionconfig.Parse(content.Bytes()); err != nil || !parsed.SupportsReload() || !NewLayout(parsed).Equal(l) {
+	if parsed, err := encryptionconfig.Parse(content); err != nil || !parsed.SupportsReload() || !NewLayout(parsed).Equal(l) {
 		return nil, ErrInexpressible
 	}
-	return content.Bytes(), nil
-}
-
-func findSource(k key, sources []*encryptionconfig.Config) (*yaml.Node, error) {
-	if k == plaintext {
-		node := &yaml.Node{}
-		return node, node.Encode(map[string]struct{}{"identity": {}})
-	}
-	for _, config := range sources {
-		if node := config.FindSource(k); node != nil {
-			return node, nil
-		}
-	}
-	return nil, fmt.Errorf("neither the bundle nor the current file has the key %s", k)
+	return append([]byte(header), content...), nil
 }
 
 // arrangeRules mentions each KMS provider once. If resources share one but differ in other keys, it
@@ -91,8 +50,8 @@ func (l Layout) arrangeRules() (rules []rule, err error) {
 		if !found {
 			return nil, ErrInexpressible
 		}
-		for _, resource := range r.resources {
-			if remaining[resource] = remaining[resource][len(r.keys):]; len(remaining[resource]) == 0 {
+		for _, resource := range r.Resources {
+			if remaining[resource] = remaining[resource][len(r.Keys):]; len(remaining[resource]) == 0 {
 				delete(remaining, resource)
 			}
 		}
@@ -106,7 +65,7 @@ func (l Layout) findFirstRule() (rule, bool) {
 	names := listResources(l)
 	for _, name := range names {
 		first := l[name][0]
-		r := rule{resources: slices.DeleteFunc(slices.Clone(names), func(other string) bool {
+		r := rule{Resources: slices.DeleteFunc(slices.Clone(names), func(other string) bool {
 			if first.IsKMS() {
 				return !slices.Contains(l[other], first)
 			}
@@ -117,9 +76,9 @@ func (l Layout) findFirstRule() (rule, bool) {
 			if !l.canAppend(r, k) {
 				break
 			}
-			r.keys = append(r.keys, k)
+			r.Keys = append(r.Keys, k)
 		}
-		if len(r.keys) > 0 && !l.masksOthers(r) {
+		if len(r.Keys) > 0 && !l.masksOthers(r) {
 			return r, true
 		}
 	}
@@ -130,8 +89,8 @@ func (l Layout) findFirstRule() (rule, bool) {
 // no other resource.
 func (l Layout) canAppend(r rule, k key) bool {
 	for resource, keys := range l {
-		isNext := len(keys) > len(r.keys) && keys[len(r.keys)] == k
-		if isMember := slices.Contains(r.resources, resource); isMember && !isNext || !isMember && k.IsKMS() && slices.Contains(keys, k) {
+		isNext := len(keys) > len(r.Keys) && keys[len(r.Keys)] == k
+		if isMember := slices.Contains(r.Resources, resource); isMember && !isNext || !isMember && k.IsKMS() && slices.Contains(keys, k) {
 			return false
 		}
 	}
@@ -140,10 +99,10 @@ func (l Layout) canAppend(r rule, k key) bool {
 
 // masksOthers reports whether a wildcard in r matches a name that a later rule needs.
 func (l Layout) masksOthers(r rule) bool {
-	for _, name := range r.resources {
+	for _, name := range r.Resources {
 		pattern := encryptionconfig.ParseResource(name)
 		for other, keys := range l {
-			isFinished := slices.Contains(r.resources, other) && len(keys) == len(r.keys)
+			isFinished := slices.Contains(r.Resources, other) && len(keys) == len(r.Keys)
 			if pattern.Name == encryptionconfig.Wildcard && !isFinished && pattern.Matches(encryptionconfig.ParseResource(other)) {
 				return true
 			}
