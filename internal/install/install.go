@@ -250,7 +250,7 @@ func (i *installer) converge(ctx context.Context) error {
 		case step.Action == transition.Done:
 			i.deleteLayouts(ctx, o)
 			return i.finishInstallation(ctx, o)
-		case step.Action == previous.Action && step.Layout.Equal(previous.Layout):
+		case step.Repeats(previous):
 			return i.explainRepetition(o, step)
 		}
 		if err := i.applyStep(ctx, o, step); err != nil {

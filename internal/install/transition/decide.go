@@ -88,6 +88,14 @@ type Step struct {
 	WaitingFor []string
 }
 
+// Repeats reports whether s does work that the previous step should have done.
+func (s Step) Repeats(previous Step) bool {
+	wasRewritten := func(o Objects) bool {
+		return slices.ContainsFunc(previous.Objects, func(p Objects) bool { return p.Resource == o.Resource })
+	}
+	return s.Action == previous.Action && s.Layout.Equal(previous.Layout) && (s.Action != Rewrite || slices.ContainsFunc(s.Objects, wasRewritten))
+}
+
 // UnreadableError means that stored objects need a key that neither the API server nor the bundle has.
 type UnreadableError struct{ Objects []Objects }
 

@@ -125,6 +125,15 @@ func TestRequestErrorListsWhatIsAffected(t *testing.T) {
 	}
 }
 
+func TestRewriteOfAnotherResourceIsNoRepetition(t *testing.T) {
+	previous := Step{Action: Rewrite, Objects: parseData("secrets=identity")}
+	for data, want := range map[string]bool{"configmaps=aes": false, "configmaps=aes secrets=identity": true} {
+		if got := (Step{Action: Rewrite, Objects: parseData(data)}).Repeats(previous); got != want {
+			t.Errorf("%s: Repeats() = %t", data, got)
+		}
+	}
+}
+
 func TestStageIsThatOfTheSlowestResource(t *testing.T) {
 	for current, want := range map[string]Stage{
 		"": 0, stage3: 0, "secrets=prod configmaps=identity,prod-2": 1, "secrets=prod,aes configmaps=prod-2": 2, twoGroups: 3,
