@@ -30,6 +30,8 @@ type APIServerOptions struct {
 	StartupPath string
 	// Hostname, if set, is the host name from which the server derives its identity. It requires root.
 	Hostname string
+	// Launcher, if set, is a program that executes its arguments, which are the server's command line.
+	Launcher string
 	// WorkingDir is the working directory of the process. It defaults to that of the caller.
 	WorkingDir string
 }
@@ -118,6 +120,9 @@ func (a *APIServer) launch(ctx context.Context) error {
 	}
 	if name := a.options.Hostname; name != "" {
 		c.path, c.args = "unshare", append([]string{"--uts", "sh", "-c", `hostname "$0" && exec "$@"`, name, c.path}, c.args...)
+	}
+	if launcher := a.options.Launcher; launcher != "" {
+		c.path, c.args = launcher, append([]string{c.path}, c.args...)
 	}
 	p, err := startProcess(c)
 	if err != nil {

@@ -3,8 +3,6 @@ package verdicts
 import (
 	"encoding/json"
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -21,6 +19,7 @@ type observer string
 const (
 	evidence observer = "evidence"
 	doctor   observer = "doctor"
+	install  observer = "install"
 	// bareStatus is the status command before the manager is installed, and status afterward.
 	bareStatus observer = "status without the manager"
 	status     observer = "status"
@@ -49,23 +48,16 @@ func (c *cluster) observe(o observer) verdict {
 	switch o {
 	case evidence:
 		// Older revisions and free pages do not decide whether the current values are safe.
-		args := []string{"evidence", c.Etcd.Endpoint(), "--socket", c.node.Provider.Files.Socket, "--ignore", "retained,residual,fragments"}
-		return newVerdict(c.runClient(append(args, "--encryption-config", c.intendedConfig())...))
+		return newVerdict(c.runClientOnMachine("evidence", c.Etcd.Endpoint(), "--socket", socketPath, "--encryption-config", encryptionConfigPath,
+			"--ignore", "retained,residual,fragments"))
 	case doctor:
 		return c.observeDoctor()
+	case install:
+		return c.observeInstall()
 	case plan:
 		return c.observePlan()
 	}
 	return newVerdict(c.runClient("status"))
-}
-
-// intendedConfig returns the path of the API server's EncryptionConfiguration, or else of the one that
-// it should have.
-func (c *cluster) intendedConfig() string {
-	if c.encryptionConfig == "" {
-		return kmsOnly.write(c.t, c.node.Provider.Files)
-	}
-	return c.encryptionConfig
 }
 
 func newVerdict(r result) verdict {
@@ -79,17 +71,33 @@ func newVerdict(r result) verdict {
 	return v
 }
 
-func (c *cluster) observeDoctor() verdict {
+// observeDoctor returns the first verdict that is not positive, or else the last one. doctor describes
+// only the machine on which it runs.
+func (c *cluster) observeDoctor() (v verdict) {
 	c.t.Helper()
-	_, metrics, err := c.node.APIServer.Check(c.t.Context(), "/metrics")
-	must.Succeed(c.t, err)
-	metricsFile := filepath.Join(c.home, "metrics.txt")
-	must.Succeed(c.t, os.WriteFile(metricsFile, []byte(metrics), 0o600))
-	r, err := kmstest.RunCommand(c.t.Context(), c.node.Provider,
-		"doctor", "--encryption-config", c.intendedConfig(), "--api-server-metrics-file", metricsFile)
-	must.Succeed(c.t, err)
+	for _, m := range c.machines {
+		if v = m.runDoctor(); v.outcome != positive {
+			break
+		}
+	}
+	return v
+}
+
+func (m *machine) runDoctor() verdict {
+	t := m.cluster.t
+	t.Helper()
+	args := []string{"doctor", "--encryption-config", encryptionConfigPath}
+	if server := m.node.APIServer; server != nil {
+		_, metrics, err := server.Check(t.Context(), "/metrics")
+		must.Succeed(t, err)
+		m.writeFile("metrics.txt", 0o600, []byte(metrics))
+		args = append(args, "--api-server-metrics-file", m.hostPath("metrics.txt"))
+	}
+	r, err := kmstest.RunCommand(t.Context(), m.node.Provider, args...)
+	must.Succeed(t, err)
 
 	v := newVerdict(result{exitCode: r.ExitCode})
+	v.output = "on " + m.name + ": " + v.output
 	worst := report.WorstResult(r.Report.Checks)
 	for _, check := range r.Report.Checks {
 		if check.Result != report.Pass {
@@ -98,6 +106,45 @@ func (c *cluster) observeDoctor() verdict {
 		if check.Result == worst {
 			v.advice += check.NextStep + "\n"
 		}
+	}
+	return v
+}
+
+// observeInstall is undecided unless install has the same outcome on all machines, because it describes
+// the whole cluster.
+func (c *cluster) observeInstall() verdict {
+	c.t.Helper()
+	v := c.machines[0].runInstall()
+	for _, m := range c.machines[1:] {
+		other := m.runInstall()
+		if other.outcome != v.outcome {
+			v.outcome = undecided
+		}
+		v.output += "\n" + other.output
+	}
+	return v
+}
+
+// runInstall makes a dry run, which assesses the cluster if it finds nothing to change. A change that it
+// would make is a negative verdict.
+func (m *machine) runInstall() verdict {
+	t := m.cluster.t
+	t.Helper()
+	// install waits for the timeout before it reports a fault.
+	r := m.runClientOnMachine("install", "--dry-run", "--output", "json", "--timeout", "2s")
+	v := newVerdict(r)
+	v.output = "on " + m.name + ": " + v.output
+	if v.outcome != positive {
+		return v
+	}
+	var installation struct{ Complete, Changed bool }
+	must.Succeed(t, json.Unmarshal([]byte(r.stdout), &installation))
+	switch {
+	case installation.Complete:
+	case installation.Changed:
+		v.outcome = negative
+	default:
+		v.outcome = undecided
 	}
 	return v
 }

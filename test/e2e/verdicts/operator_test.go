@@ -4,6 +4,7 @@ import (
 	"regexp"
 
 	"github.com/baokms/baokms/internal/testutil/must"
+	"github.com/baokms/baokms/test/framework/kmstest"
 )
 
 // skill is a step that the operator can perform if a command advises it.
@@ -19,23 +20,46 @@ var skills = []skill{
 		c.mustRunShell(match[0])
 	}},
 	{regexp.MustCompile(`bao-kms-provider restore-versions --versions ([\d,]+)`), func(c *cluster, match []string) {
-		c.changeRegistry("restore-versions", "--versions", match[1])
+		for _, m := range c.machines {
+			m.restoreVersions(match[1])
+		}
 	}},
 	{regexp.MustCompile(`(?i)restore (the key|an? [^.;]*snapshot|OpenBao from a backup)`), func(c *cluster, _ []string) {
 		c.restoreOpenBao(latestSnapshot)
 	}},
 	{regexp.MustCompile(`(?i)list\s+the\s+kms\s+provider\s+first|--encryption-provider-config`), func(c *cluster, _ []string) {
-		c.startAPIServer(kmsFirst)
+		c.reconfigureAPIServers(kmsFirst)
 	}},
 	{regexp.MustCompile(`(?i)add\s+identity|list\s+identity|add\s+secrets`), func(c *cluster, _ []string) {
-		c.startAPIServer(kmsFirst)
+		c.reconfigureAPIServers(kmsFirst)
 	}},
 	{regexp.MustCompile(`(?i)(baokms|bao-kms-manager)\s+rewrite|rewrite\s+the`), func(c *cluster, _ []string) {
 		c.rewriteWhenAllowed()
 	}},
 	{regexp.MustCompile(`(?i)jwt`), func(c *cluster, _ []string) {
-		must.Succeed(c.t, c.OpenBao.WriteJWT(c.node.Provider.Files.JWT, nil))
+		for _, m := range c.machines {
+			must.Succeed(c.t, c.OpenBao.WriteJWT(m.files.JWT, nil))
+		}
 	}},
+}
+
+// restoreVersions applies restore-versions, unless the command plans no change on this machine.
+func (m *machine) restoreVersions(versions string) {
+	t := m.cluster.t
+	t.Helper()
+	args := []string{"restore-versions", "--versions", versions}
+	r, err := kmstest.RunCommand(t.Context(), m.node.Provider, args...)
+	must.Succeed(t, err)
+	if change := r.Report.Change; change != nil && change.StateHash != change.NextStateHash {
+		m.changeRegistry(args...)
+	}
+}
+
+func (c *cluster) reconfigureAPIServers(order providerOrder) {
+	c.t.Helper()
+	for _, m := range c.listMembers() {
+		m.startAPIServer(order)
+	}
 }
 
 // referrals maps advice to run another command to that command.

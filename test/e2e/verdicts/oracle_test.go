@@ -22,16 +22,28 @@ import (
 
 const secretsPrefix = "/registry/secrets/default/"
 
-// askOracle returns nil if a rebooted node would read every Secret and write a new one, and etcd
-// contains none of them in plaintext. It boots a copy of the node, so that its requests do not
-// appear in the facts that the commands observe.
+// askOracle returns nil if every machine would read every Secret and write a new one after a reboot or
+// its join, and etcd contains none of them in plaintext.
 func (c *cluster) askOracle() error {
 	c.t.Helper()
-	provider := c.bootProviderCopy()
+	for _, m := range c.machines {
+		if err := c.testCopy(m); err != nil {
+			return fmt.Errorf("%s: %w", m.name, err)
+		}
+	}
+	return nil
+}
+
+// testCopy boots a copy of a machine, so that the oracle's requests do not appear in the facts that the
+// commands observe.
+func (c *cluster) testCopy(original *machine) error {
+	c.t.Helper()
+	m := c.copyMachine(original)
+	provider := m.startProvider(true)
 	defer provider.Kill()
+	c.waitForFirstProbe(provider)
 	server := testenv.APIServer(c.t, framework.APIServerOptions{
-		Etcd: c.Etcd, CA: c.CA, EncryptionConfig: c.order.write(c.t, provider.Files), StartupPath: "/livez/ping",
-		Flags: []string{"--watch-cache=false"},
+		Etcd: c.Etcd, CA: c.CA, Launcher: m.launcher, StartupPath: "/livez/ping", Flags: append(m.encryptionFlags(), "--watch-cache=false"),
 	})
 	defer server.Kill()
 	node := c.AddNode(provider)
@@ -54,26 +66,31 @@ func (c *cluster) askOracle() error {
 	return err
 }
 
-// bootProviderCopy starts a provider with the node's credential and state, and waits until it has
-// become ready or has failed a probe.
-func (c *cluster) bootProviderCopy() *framework.Provider {
+// copyMachine returns a machine with the configuration, the credential and the state of original.
+func (c *cluster) copyMachine(original *machine) *machine {
 	c.t.Helper()
-	original := c.node.Provider.Files
-	files := testenv.ProviderFiles(c.t, c.OpenBao, framework.ProviderConfig{Fields: c.settings})
-	for _, pair := range [][2]string{{original.JWT, files.JWT}, {original.State, files.State}} {
+	m := c.newMachine("copy-of-"+original.name, original.settings)
+	m.order = original.order
+	for _, pair := range [][2]string{
+		{original.files.JWT, m.files.JWT}, {original.files.State, m.files.State}, {original.encryptionConfig, m.encryptionConfig},
+	} {
 		sources, err := filepath.Glob(pair[0] + "*")
 		must.Succeed(c.t, err)
 		for _, source := range sources {
 			must.Succeed(c.t, os.WriteFile(pair[1]+strings.TrimPrefix(source, pair[0]), []byte(kmstest.ReadFile(c.t, source)), 0o600))
 		}
 	}
-	provider := testenv.StartProvider(c.t, framework.ProviderOptions{Files: files, NoWait: true})
+	return m
+}
+
+// waitForFirstProbe waits until a provider has become ready, has failed a probe, or has exited.
+func (c *cluster) waitForFirstProbe(provider *framework.Provider) {
+	c.t.Helper()
 	poll.Until(c.t, "the first probe of the provider", func() bool {
 		_, hasExited := provider.ExitCode()
 		readiness, err := provider.Readiness(c.t.Context())
 		return hasExited || err == nil && !slices.Contains([]string{"starting", "deep_probe_pending"}, readiness.Healthz)
 	})
-	return provider
 }
 
 // waitForReadiness waits until server is ready, or returns an error if its KMS check fails.

@@ -54,9 +54,7 @@ var states = []state{
 	{
 		name: "pending rotation",
 		arrange: func(c *cluster) {
-			c.settings["rotation.activationDelay"] = "1h"
-			must.Succeed(c.t, c.node.Provider.Files.WriteConfig(c.OpenBao, c.settings))
-			must.Succeed(c.t, c.node.Provider.Restart(c.t.Context()))
+			c.reconfigureProvider("rotation.activationDelay", "1h")
 			c.start(kmsOnly)
 			_, err := c.OpenBao.Rotate(c.t.Context(), c.OpenBao.Key())
 			must.Succeed(c.t, err)
@@ -65,6 +63,26 @@ var states = []state{
 			})
 		},
 		planOutcome: undecided,
+	},
+	{
+		name: "one of two nodes lags behind in a rotation",
+		arrange: func(c *cluster) {
+			lagging := c.addMachine()
+			lagging.reconfigureProvider("rotation.activationDelay", "1h")
+			lagging.start(kmsOnly)
+			_, err := c.OpenBao.Rotate(c.t.Context(), c.OpenBao.Key())
+			must.Succeed(c.t, err)
+			kmstest.WaitForActiveVersion(c.t, c.node.Provider, 2)
+			c.start(kmsOnly)
+		},
+		planOutcome: undecided,
+	},
+	{
+		name: "node is prepared for a join",
+		arrange: func(c *cluster) {
+			c.start(kmsOnly)
+			c.addMachine()
+		},
 	},
 	{
 		name: "reads failed during a past outage",
@@ -89,6 +107,14 @@ var states = []state{
 		arrange: func(c *cluster) {
 			c.start(kmsOnly)
 			c.retireFirstVersion()
+			c.SetMinVersion("decryption", 2)
+		},
+	},
+	{
+		name: "retirement was applied with kubectl's ApplySet",
+		arrange: func(c *cluster) {
+			c.start(kmsOnly)
+			c.retireThroughPlan()
 			c.SetMinVersion("decryption", 2)
 		},
 	},
@@ -155,6 +181,7 @@ var states = []state{
 			c.waitForCheck("/readyz/kms-providers", false)
 		},
 		isBroken: true,
+		mentions: map[observer]string{install: "transit key does not exist"},
 	},
 	{
 		name: "minimum was raised before a retirement",
@@ -256,6 +283,30 @@ var states = []state{
 		},
 		isBroken:   true,
 		outOfScope: map[observer]string{evidence: onlyStoredData},
+	},
+	{
+		name: "one of two API servers lost its encryption flags",
+		arrange: func(c *cluster) {
+			c.start(kmsOnly)
+			c.addMachine().restartWithFailingReads(noEncryption)
+		},
+		isBroken:   true,
+		outOfScope: map[observer]string{evidence: onlyStoredData},
+		mentions:   map[observer]string{bareStatus: "cp-2", status: "cp-2", plan: "cp-2"},
+	},
+	{
+		name: "one of two nodes retired a version that the data needs",
+		arrange: func(c *cluster) {
+			second := c.addMachine()
+			c.start(kmsOnly)
+			c.rotate()
+			c.SetMinVersion("encryption", 2)
+			second.changeRegistry("retire-versions", "--before-version", "2")
+			second.restartWithFailingReads(kmsOnly)
+		},
+		isBroken:   true,
+		outOfScope: map[observer]string{evidence: onlyStoredData},
+		mentions:   map[observer]string{doctor: "version 1", plan: "version 1", status: "cp-2"},
 	},
 }
 

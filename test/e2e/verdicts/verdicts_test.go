@@ -10,18 +10,23 @@ import (
 
 	"github.com/onsi/gomega"
 
+	"github.com/baokms/baokms/internal/bundle"
 	"github.com/baokms/baokms/internal/testutil/poll"
+	"github.com/baokms/baokms/internal/testutil/prereq"
+	"github.com/baokms/baokms/test/framework/kmstest"
 )
 
 // commandInterval is the delay between two runs of a command whose result is expected to change.
 const commandInterval = time.Second
 
-func TestVerdictsMatchOracle(t *testing.T) {
+func TestVerdictsMatchOracleAsRoot(t *testing.T) {
+	prereq.RequireRoot(t, "give each node its own mount namespace, and to run install")
 	for _, s := range states {
 		t.Run(s.name, func(t *testing.T) {
 			t.Parallel()
 			c := newCluster(t)
 			s.arrange(c)
+			c.registerMembers()
 			err := c.askOracle()
 			if (err != nil) != s.isBroken {
 				t.Fatalf("the oracle returned %v, but isBroken is %t", err, s.isBroken)
@@ -34,6 +39,7 @@ func TestVerdictsMatchOracle(t *testing.T) {
 			if c.plan == nil {
 				c.assertVerdict(s, bareStatus)
 			}
+			c.assertVerdict(s, install)
 			c.installManager(planOptions{})
 			c.waitForVerdict(s, plan)
 			c.waitForVerdict(s, status)
@@ -61,6 +67,8 @@ func (c *cluster) checkVerdict(s state, o observer) error {
 		want = negative
 	case o == plan:
 		want = cmp.Or(s.planOutcome, positive)
+	case o == install && !c.hasFinalConfiguration():
+		want = negative // the data is safe, but the installation has steps left
 	}
 	v := c.observe(o)
 	// Commands wrap their output, and conditions capitalize their messages.
@@ -71,6 +79,13 @@ func (c *cluster) checkVerdict(s state, o observer) error {
 	return nil
 }
 
+// hasFinalConfiguration reports whether every API server has the bundle's last EncryptionConfiguration.
+func (c *cluster) hasFinalConfiguration() bool {
+	return !slices.ContainsFunc(c.machines, func(m *machine) bool {
+		return len(m.order) == 0 || kmstest.ReadFile(c.t, m.encryptionConfig) != string(c.bundle.File(bundle.FinalFile).Content)
+	})
+}
+
 func (c *cluster) assertVerdict(s state, o observer) {
 	c.t.Helper()
 	if err := c.checkVerdict(s, o); err != nil {
@@ -78,7 +93,7 @@ func (c *cluster) assertVerdict(s state, o observer) {
 	}
 }
 
-// waitForVerdict is for the observers that depend on node reports.
+// waitForVerdict is for the observers that depend on node reports, and for those that follow a repair.
 func (c *cluster) waitForVerdict(s state, o observer) {
 	c.t.Helper()
 	poll.Eventually(c.t, func() error { return c.checkVerdict(s, o) }).WithPolling(commandInterval).Should(gomega.Succeed())
@@ -128,4 +143,5 @@ func (c *cluster) repair() {
 	if err := c.askOracle(); err != nil {
 		c.t.Errorf("all verdicts are positive after the advised steps, but the oracle returned: %v", err)
 	}
+	c.waitForVerdict(state{}, install)
 }
