@@ -262,10 +262,8 @@ var states = []state{
 			c.waitForCheck("/readyz", true)
 		},
 		isBroken: true,
-		// doctor takes the file as the statement of what should be encrypted.
-		outOfScope: map[observer]string{doctor: "not used for secrets"},
-		mentions:   map[observer]string{bareStatus: "does not list secrets", status: "does not list secrets", plan: "does not list secrets"},
-		verify:     func(c *cluster) { c.waitForExitCode(4, "rewrite", "secrets", "--ignore-plans") },
+		mentions: map[observer]string{bareStatus: "does not list secrets", status: "does not list secrets", plan: "does not list secrets"},
+		verify:   func(c *cluster) { c.waitForExitCode(4, "rewrite", "secrets", "--ignore-plans") },
 	},
 	{
 		name: "identity was removed before the rewrite",
