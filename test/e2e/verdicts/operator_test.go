@@ -1,7 +1,9 @@
 package verdicts
 
 import (
+	"os"
 	"regexp"
+	"strings"
 
 	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/test/framework/kmstest"
@@ -30,8 +32,15 @@ var skills = []skill{
 	{regexp.MustCompile(`(?i)list\s+the\s+kms\s+provider\s+first|--encryption-provider-config`), func(c *cluster, _ []string) {
 		c.reconfigureAPIServers(kmsFirst)
 	}},
-	{regexp.MustCompile(`(?i)add\s+identity|list\s+identity|add\s+secrets`), func(c *cluster, _ []string) {
+	{regexp.MustCompile(`(?i)add\s+identity|list\s+identity`), func(c *cluster, _ []string) {
 		c.reconfigureAPIServers(kmsFirst)
+	}},
+	{regexp.MustCompile(`(?i)add\s+secrets`), func(c *cluster, _ []string) {
+		if len(c.order) == 0 {
+			c.reconfigureAPIServers(kmsFirst)
+			return
+		}
+		c.editResources("- secret\n", "- secrets\n")
 	}},
 	{regexp.MustCompile(`(?i)(baokms|bao-kms-manager)\s+rewrite|rewrite\s+the`), func(c *cluster, _ []string) {
 		c.rewriteWhenAllowed()
@@ -53,6 +62,16 @@ func (m *machine) restoreVersions(versions string) {
 	if change := r.Report.Change; change != nil && change.StateHash != change.NextStateHash {
 		m.changeRegistry(args...)
 	}
+}
+
+// editResources restarts the API server with a replacement in its EncryptionConfiguration.
+func (c *cluster) editResources(from, to string) {
+	c.t.Helper()
+	c.node.APIServer.Kill()
+	edited := strings.Replace(kmstest.ReadFile(c.t, c.encryptionConfig), from, to, 1)
+	must.Succeed(c.t, os.WriteFile(c.encryptionConfig, []byte(edited), 0o600))
+	must.Succeed(c.t, c.node.APIServer.Restart(c.t.Context()))
+	c.waitForCheck("/readyz", true)
 }
 
 func (c *cluster) reconfigureAPIServers(order providerOrder) {

@@ -255,11 +255,7 @@ var states = []state{
 		arrange: func(c *cluster) {
 			c.start(noEncryption)
 			c.startAPIServer(kmsFirst)
-			c.node.APIServer.Kill()
-			misspelled := strings.Replace(kmstest.ReadFile(c.t, c.encryptionConfig), "- secrets", "- secret\n  - configmaps", 1)
-			must.Succeed(c.t, os.WriteFile(c.encryptionConfig, []byte(misspelled), 0o600))
-			must.Succeed(c.t, c.node.APIServer.Restart(c.t.Context()))
-			c.waitForCheck("/readyz", true)
+			c.editResources("- secrets\n", "- secret\n  - configmaps\n")
 		},
 		isBroken: true,
 		mentions: map[observer]string{bareStatus: "does not list secrets", status: "does not list secrets", plan: "does not list secrets"},
