@@ -129,7 +129,7 @@ func (a *app) runInstall(ctx context.Context, options install.Options, output st
 	default:
 		_, err = fmt.Fprintln(a.stdout, formatInstallResult(result, options))
 	}
-	if err == nil && len(result.WaitingFor) > 0 {
+	if err == nil && (len(result.WaitingFor) > 0 || result.Verdict == report.Fail) {
 		return cli.ExitWithResult(report.Fail, nil)
 	}
 	return err

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/baokms/baokms/internal/bundle"
+	"github.com/baokms/baokms/api/report"
 	"github.com/baokms/baokms/internal/install"
 	"github.com/baokms/baokms/internal/testutil/doctest"
 	"github.com/baokms/baokms/internal/testutil/must"
@@ -118,10 +119,13 @@ func (s *server) restart() {
 // install runs the installer, which must succeed.
 func (s *server) install(args string) (result install.Result, log string) {
 	s.t.Helper()
-	output := s.run("kubectl baokms install --yes --output json " + args + " 2> install.log || { cat install.log >&2; false; }")
-	log = s.run("cat install.log")
+	exitCode := s.run("kubectl baokms install --yes --output json " + args + " > install.json 2> install.log && printf 0 || printf $?")
+	output, log := s.run("cat install.json"), s.run("cat install.log")
 	s.t.Logf("install %s:\n%s%s", args, log, output)
 	must.Succeed(s.t, json.Unmarshal([]byte(output), &result))
+	if want := map[bool]string{false: "0", true: "4"}[result.Verdict == report.Fail]; exitCode != want {
+		s.t.Fatalf("install exited with code %s, want %s", exitCode, want)
+	}
 	return result, log
 }
 
