@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/baokms/baokms/internal/bundle"
 	"github.com/baokms/baokms/api/report"
+	"github.com/baokms/baokms/internal/bundle"
 	"github.com/baokms/baokms/internal/install"
 	"github.com/baokms/baokms/internal/testutil/doctest"
 	"github.com/baokms/baokms/internal/testutil/must"
