@@ -36,6 +36,9 @@ func (s *Snapshot) ProviderKeys() map[string]string { return maps.Clone(s.provid
 // WriteKeyIDHashes, it includes providers that no longer respond.
 func (s *Snapshot) HasKMSWrites() bool { return s.lastKMSWriteAt > s.reloadedAt }
 
+// HasReloaded reports whether the API server has loaded another EncryptionConfiguration since it started.
+func (s *Snapshot) HasReloaded() bool { return s.reloadedAt > 0 }
+
 // ListUndecided returns the resources that a client should read before it calls Measure. It is empty
 // if a second scrape would add nothing to Facts.
 func (s *Snapshot) ListUndecided() []string {

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"golang.org/x/sync/errgroup"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
@@ -22,6 +23,7 @@ const (
 	retryWindow = 2 * time.Second
 	// pageSize and maxPages limit the search for a resource's oldest and newest objects.
 	pageSize, maxPages = 500, 20
+	maxConcurrentReads = 8
 	// historySeconds is the duration of a watch that only replays past events.
 	historySeconds = int64(1)
 )
@@ -98,9 +100,14 @@ func (o *Observation) measure(ctx context.Context) {
 
 // sample reads a resource, and records the outcome if the resource is Secrets.
 func (o *Observation) sample(ctx context.Context, resource string, readsNewest bool) metrics.Sample {
-	// Without an encrypted write since the reload, only the order of the writes dates the plaintext ones.
-	readsHistory := readsNewest && slices.Contains(o.Metrics.UndatedPlaintextResources, resource) && !o.snapshot.HasKMSWrites()
-	sample, isListed, err := o.server.readResource(ctx, schema.ParseGroupResource(resource), readsNewest, readsHistory)
+	reads := readOptions{newest: readsNewest}
+	if readsNewest {
+		// The watch cache keeps an object whose provider a reload has removed, so only its own read fails again.
+		reads.all = slices.Contains(o.Metrics.UndatedUnreadableResources, resource) && o.snapshot.HasReloaded()
+		// Without an encrypted write since the reload, only the order of the writes dates the plaintext ones.
+		reads.history = slices.Contains(o.Metrics.UndatedPlaintextResources, resource) && !o.snapshot.HasKMSWrites()
+	}
+	sample, isListed, err := o.server.readResource(ctx, schema.ParseGroupResource(resource), reads)
 	if isDecodingFailure(err) {
 		sample = metrics.SampleFailed
 	}
@@ -120,18 +127,27 @@ func isDecodingFailure(err error) bool {
 	return reason == metav1.StatusReasonStoreReadError || reason == metav1.StatusReasonInternalError && !isProxyError
 }
 
+// readOptions selects the requests that follow a list. Unlike the list, etcd answers them.
+type readOptions struct {
+	// newest gets the newest object, and the oldest one, which is the most likely to need a provider that
+	// was removed. The other options require it.
+	newest bool
+	// all gets every object.
+	all bool
+	// history checks that the newest object was the last one to be written.
+	history bool
+}
+
 // readResource lists the metadata of a resource's objects. The watch cache answers unless the API
-// server could not fill it. If readsNewest is set, it then gets the newest object, which etcd answers,
-// and the oldest one, which is the most likely to need a provider that was removed. If readsHistory is
-// also set, it checks that the newest object was the last one to be written.
-func (s *Server) readResource(ctx context.Context, resource schema.GroupResource, readsNewest, readsHistory bool) (
+// server could not fill it.
+func (s *Server) readResource(ctx context.Context, resource schema.GroupResource, reads readOptions) (
 	sample metrics.Sample, isListed bool, err error,
 ) {
 	client, err := s.newMetadataClient(ctx, resource)
 	if err != nil {
 		return metrics.SampleSkipped, false, err
 	}
-	var oldest, newest *metav1.PartialObjectMetadata
+	var objects []metav1.PartialObjectMetadata
 	var listVersion string
 	options := metav1.ListOptions{Limit: pageSize}
 	for page := 1; page == 1 || options.Continue != ""; page++ {
@@ -139,32 +155,46 @@ func (s *Server) readResource(ctx context.Context, resource schema.GroupResource
 		if err != nil {
 			return metrics.SampleSkipped, false, fmt.Errorf("listing %s: %w", resource, err)
 		}
-		if options.Continue = list.Continue; !readsNewest || page == maxPages && list.Continue != "" {
+		if options.Continue = list.Continue; !reads.newest || page == maxPages && list.Continue != "" {
 			return metrics.SampleSkipped, true, nil
 		}
-		listVersion = list.ResourceVersion
-		for i := range list.Items {
-			if newest == nil || isNewer(list.Items[i].ResourceVersion, newest.ResourceVersion) {
-				newest = &list.Items[i]
-			}
-			if oldest == nil || isNewer(oldest.ResourceVersion, list.Items[i].ResourceVersion) {
-				oldest = &list.Items[i]
-			}
-		}
+		objects, listVersion = append(objects, list.Items...), list.ResourceVersion
 	}
-	if newest == nil {
+	if len(objects) == 0 {
 		return metrics.SampleEmpty, true, nil
 	}
-	if _, err := client.Namespace(oldest.Namespace).Get(ctx, oldest.Name, metav1.GetOptions{}); isDecodingFailure(err) {
+	slices.SortFunc(objects, func(a, b metav1.PartialObjectMetadata) int {
+		return compareVersions(a.ResourceVersion, b.ResourceVersion)
+	})
+	newest := objects[len(objects)-1]
+	if !reads.all {
+		objects = objects[:1]
+	}
+	if err := findDecodingFailure(ctx, client, objects); err != nil {
 		return metrics.SampleFailed, true, err
 	}
 	if _, err := client.Namespace(newest.Namespace).Get(ctx, newest.Name, metav1.GetOptions{}); err != nil {
 		return metrics.SampleSkipped, true, err
 	}
-	if readsHistory && mayHaveWritesBetween(ctx, client, newest.ResourceVersion, listVersion) {
+	if reads.history && mayHaveWritesBetween(ctx, client, newest.ResourceVersion, listVersion) {
 		return metrics.SampleOutdated, true, nil
 	}
 	return metrics.SampleNewest, true, nil
+}
+
+// findDecodingFailure gets the objects, and ignores all errors but those of isDecodingFailure.
+func findDecodingFailure(ctx context.Context, client metadata.Getter, objects []metav1.PartialObjectMetadata) error {
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(maxConcurrentReads)
+	for _, object := range objects {
+		group.Go(func() error {
+			if _, err := client.Namespace(object.Namespace).Get(ctx, object.Name, metav1.GetOptions{}); isDecodingFailure(err) {
+				return err
+			}
+			return nil
+		})
+	}
+	return group.Wait()
 }
 
 // mayHaveWritesBetween replays the events after the resource version first and up to last. It returns
@@ -179,7 +209,7 @@ func mayHaveWritesBetween(ctx context.Context, client metadata.Getter, first, la
 		switch object, isObject := event.Object.(*metav1.PartialObjectMetadata); {
 		case !isObject: // the API server no longer has the events
 			return true
-		case isNewer(object.ResourceVersion, last):
+		case compareVersions(object.ResourceVersion, last) > 0:
 			return false
 		case event.Type != watch.Deleted:
 			return true
@@ -188,10 +218,10 @@ func mayHaveWritesBetween(ctx context.Context, client metadata.Getter, first, la
 	return false
 }
 
-// isNewer compares two resource versions.
-func isNewer(a, b string) bool {
-	order, err := resourceversion.CompareResourceVersion(a, b)
-	return err == nil && order > 0
+// compareVersions orders two resource versions. It returns 0 if one is invalid.
+func compareVersions(a, b string) int {
+	order, _ := resourceversion.CompareResourceVersion(a, b)
+	return order
 }
 
 // newMetadataClient returns a client for the preferred version of a resource's group.

@@ -143,3 +143,20 @@ func TestStatusOfIdleServerAfterReload(t *testing.T) {
 	must.Succeed(t, active.APIServer.Stop())
 	idle.assertStatus(0, "no_encrypted_writes")
 }
+
+// A reload removes the provider of a Secret that is neither the oldest nor the newest.
+func TestStatusRepeatsFailedReadAfterReload(t *testing.T) {
+	t.Parallel()
+	c := newReloadingCluster(t)
+	s, other := c.startServer(c.kms, framework.Identity()), c.startServer(framework.Identity(), c.kms)
+	s.MustCreateSecret("oldest")
+	other.MustCreateSecret("stranded")
+	must.Succeed(t, other.APIServer.Stop())
+	s.writeProviders(c.kms)
+	s.waitForReload("success")
+	s.MustCreateSecret("newest")
+	if s.VerifySecret("stranded") == nil {
+		t.Fatal("the API server still reads plaintext")
+	}
+	s.assertStatus(4, "reads_fail")
+}
