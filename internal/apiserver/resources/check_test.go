@@ -10,7 +10,7 @@ func TestCheckNameSuggestsTheSpelling(t *testing.T) {
 	for name, want := range map[string]string{
 		"secret":                            "secrets",
 		"Secrets":                           "secrets",
-		"secerts":                           "secrets",
+		"secrtes":                           "secrets",
 		"secrets.v1":                        "secrets",
 		"secrets.core":                      "secrets",
 		"secrets.apps":                      "secrets",

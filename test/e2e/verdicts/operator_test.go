@@ -42,6 +42,9 @@ var skills = []skill{
 		}
 		c.editResources("- secret\n", "- secrets\n")
 	}},
+	{regexp.MustCompile(`fail\s+live\s+Plaintext: (\w+)`), func(c *cluster, match []string) {
+		c.waitForExitCode(0, "rewrite", match[1])
+	}},
 	{regexp.MustCompile(`(?i)(baokms|bao-kms-manager)\s+rewrite|rewrite\s+the`), func(c *cluster, _ []string) {
 		c.rewriteWhenAllowed()
 	}},
