@@ -43,7 +43,8 @@ all of them at once. Only one API server restarts at a time.
 
 The same command applies a new bundle, repairs a node, and prepares a node that
 has not joined yet. You can interrupt it and run it again at any time. A step
-that accepts plaintext again, decrypts a resource or discards a key needs --allow.
+that accepts plaintext again, decrypts a resource or discards a key needs
+--allow.
 
 The exit code is 4 if a safety check failed or another node must go first, and 6
 if the verdict of the final etcd scan is unknown.`,
