@@ -66,7 +66,7 @@ func TestGuideChangesResources(t *testing.T) {
 	runOnWorkstation(t, n, strings.TrimSpace(doctest.Code(t, docs.Init, "remove-resources"))+",deployments.apps")
 	switchTo(bundle.EncryptFile, second, first)
 	switchTo(bundle.PrepareFile, plaintext, plaintext)
-	m.RunScript(s, "bao-kms-manager rewrite configmaps deployments.apps")
+	m.RunScript(s, "bao-kms-manager rewrite --allow-plaintext configmaps deployments.apps")
 	switchTo(bundle.FinalFile, plaintext, plaintext)
 }
 
