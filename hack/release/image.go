@@ -1,7 +1,12 @@
 package main
 
 import (
+	"archive/tar"
+	"bytes"
+	"compress/gzip"
+	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 
@@ -35,20 +40,55 @@ func (r release) writeImages(platforms []platform) (map[string]string, error) {
 	return digests, writeFile(filepath.Join(r.outputDir, "images.txt"), list, 0o644)
 }
 
+// imagePrefix is the directory of an image that holds the files of the archive, as in the Dockerfile.
+const imagePrefix = "usr/local/"
+
+// newLayer returns a layer with the files of a release archive under imagePrefix.
+func newLayer(archivePath string) (v1.Layer, error) {
+	archive, err := os.ReadFile(archivePath)
+	if err != nil {
+		return nil, err
+	}
+	uncompressed, err := gzip.NewReader(bytes.NewReader(archive))
+	if err != nil {
+		return nil, err
+	}
+	var content bytes.Buffer
+	source, target := tar.NewReader(uncompressed), tar.NewWriter(&content)
+	for header, err := source.Next(); !errors.Is(err, io.EOF); header, err = source.Next() {
+		if err != nil {
+			return nil, err
+		}
+		header.Name, header.Format = imagePrefix+header.Name, tar.FormatUnknown // a longer name can need another format
+		if err := target.WriteHeader(header); err != nil {
+			return nil, err
+		}
+		if _, err := io.CopyN(target, source, header.Size); err != nil {
+			return nil, err
+		}
+	}
+	if err := target.Close(); err != nil {
+		return nil, err
+	}
+	layer := gzipBytes(content.Bytes())
+	open := func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(layer)), nil }
+	return tarball.LayerFromOpener(open, tarball.WithMediaType(types.OCILayer))
+}
+
 // writeImage writes a multi-architecture image as an OCI archive and returns its digest. The only
-// layer is the binary's release archive. The image has no shell and no CA bundle, because both
-// binaries trust only explicitly configured CAs.
+// layer is the binary's release archive, extracted to imagePrefix. The image has no shell and no CA
+// bundle, because both binaries trust only explicitly configured CAs.
 func (r release) writeImage(name, user string, platforms []platform) (string, error) {
 	index := mutate.IndexMediaType(empty.Index, types.OCIImageIndex)
 	for _, p := range platforms {
-		layer, err := tarball.LayerFromFile(r.artifactPath(name, p, "tar.gz"), tarball.WithMediaType(types.OCILayer))
+		layer, err := newLayer(r.artifactPath(name, p, "tar.gz"))
 		if err != nil {
 			return "", err
 		}
 		image, err := mutate.ConfigFile(empty.Image, &v1.ConfigFile{
 			OS: p.os, Architecture: p.arch, Created: v1.Time{Time: r.date},
 			Config: v1.Config{
-				User: user, Entrypoint: []string{"/usr/local/bin/" + name},
+				User: user, Entrypoint: []string{"/" + imagePrefix + "bin/" + name},
 				Labels: map[string]string{
 					"org.opencontainers.image.licenses": "Apache-2.0",
 					"org.opencontainers.image.source":   "https://github.com/baokms/baokms",
