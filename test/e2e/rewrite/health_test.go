@@ -89,7 +89,7 @@ func (c *cluster) testUnencryptedSecrets(t *testing.T) {
 	writeResources("secrets", "configmaps")
 	c.restartAPIServer(t)
 	c.rewrite(t, "secrets").AssertExit(t, 0, "1 rewritten")
-	c.assertStoredVersion(t, "secrets/", "1")
+	c.assertStoredVersion(t, "secrets/", "2") // an earlier step has rotated the key
 	c.rewrite(t, "secrets").AssertExit(t, 0, "0 rewritten")
 	assertStatus(t, c.kubectl, 0, "healthy as far as checked")
 }
