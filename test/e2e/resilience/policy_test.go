@@ -70,9 +70,9 @@ func TestPolicyRestricted(t *testing.T) {
 				// Only calls that are retried with a new token return PermissionDenied. They can be
 				// of either method.
 				f.waitForCodeFromAny(restricted.start, c.denied, codes.PermissionDenied)
-			}
-			for _, m := range c.denied {
-				f.waitForCode(restricted.start, m, codes.Unauthenticated)
+				f.waitForCode(restricted.start, decrypt, codes.Unauthenticated)
+				// The probe can be denied first, after which no Encrypt call reaches OpenBao.
+				f.waitForCode(restricted.start, encrypt, codes.Unauthenticated, codes.FailedPrecondition)
 			}
 			poll.Until(t, "the provider to become unready", func() bool { return f.provider.Ready(t.Context()) != nil })
 			f.runLoadFor(8 * time.Second)
