@@ -127,7 +127,7 @@ func formatProgress(p rewrite.Progress, elapsed time.Duration) string {
 // explainRewriteError adds the recovery steps and the exit code. It returns nil for nil.
 func explainRewriteError(err error) error {
 	switch {
-	case errors.Is(err, rewrite.ErrUnhealthy), errors.Is(err, rewrite.ErrSecretsUnencrypted):
+	case errors.Is(err, rewrite.ErrUnhealthy), errors.Is(err, rewrite.ErrConfigurationsDiffer), errors.Is(err, rewrite.ErrSecretsUnencrypted):
 		return cli.ExitWithResult(report.Fail, err)
 	case errors.Is(err, rewrite.ErrInsufficientSpace):
 		return cli.ExitWithResult(report.Fail, fmt.Errorf("%w\n%s", err, insufficientSpaceRemedy))

@@ -97,6 +97,23 @@ var assessmentCases = []assessmentCase{
 	{"another API server encrypts with the file of one that wrote plaintext", func(f *Facts, n *Node) {
 		f.Data, n.Metrics.WriteKeyIDHashes, n.Metrics.UndatedPlaintextResources = nil, nil, []string{"secrets"}
 	}, report.Warn, ReasonUndatedPlaintext, 0},
+	{"only another resource group was encrypted after plaintext writes", func(f *Facts, _ *Node) {
+		f.Data = nil
+		for _, n := range f.Nodes {
+			n.Metrics.UndatedPlaintextResources, n.Metrics.UnprovenResources = []string{"secrets"}, []string{"secrets"}
+		}
+	}, report.Unknown, ReasonUndatedPlaintext, 0},
+	{"only another resource group was encrypted", func(f *Facts, n *Node) {
+		f.ConfigurationHash, n.Metrics.UnprovenResources = "", []string{"secrets"}
+	}, report.Warn, ReasonNoEncryptedWrites, 0},
+	{"API servers without a configuration hash list different providers", func(f *Facts, n *Node) {
+		f.ConfigurationHash, n.Metrics.ConfigurationHash = "", ""
+		n.Metrics.ProviderKeys, f.Nodes[1].Metrics.ProviderKeys = map[string]string{"a": "hash-3"}, map[string]string{"a": "hash-3", "b": "other"}
+	}, report.Fail, ReasonConfigurationsDiffer, 0},
+	{"API servers without a configuration hash have different versions of one provider", func(f *Facts, n *Node) {
+		f.ConfigurationHash, n.Metrics.ConfigurationHash = "", ""
+		n.Metrics.ProviderKeys, f.Nodes[1].Metrics.ProviderKeys = map[string]string{"a": "hash-3"}, map[string]string{"a": "hash-2"}
+	}, report.Pass, "", 0},
 	{"reads fail", func(_ *Facts, n *Node) { n.Metrics.UnreadableResources = []string{"secrets"} }, report.Fail, ReasonReadsFail, 0},
 	{"a request for Secrets fails", func(_ *Facts, n *Node) { n.HasUnreadableSecrets, n.Metrics = true, nil }, report.Fail, ReasonReadsFail, 0},
 	{"reads failed at some time", func(_ *Facts, n *Node) {

@@ -108,7 +108,8 @@ var descriptions = []description{
 	{ReasonConfigurationNotLoaded, report.Fail, "the API server has loaded a different EncryptionConfiguration{on}",
 		"allow a minute for an automatic reload; otherwise check --encryption-provider-config and the kube-apiserver log"},
 	{ReasonConfigurationsDiffer, report.Fail, "the API servers have loaded different EncryptionConfigurations",
-		"make the --encryption-provider-config file byte-identical on every node, and restart API servers that do not reload it automatically"},
+		"make the --encryption-provider-config file byte-identical on every node, keeping each provider that any of them lists, " +
+			"and restart API servers that do not reload it automatically"},
 	{ReasonReadsFail, report.Fail, "the API server fails to decrypt objects{on}",
 		"run doctor as root on the node; if it finds no cause, 'kubectl baokms evidence' shows which providers the EncryptionConfiguration must list"},
 	{ReasonSecretsOmitted, report.Fail, "the EncryptionConfiguration does not list Secrets{on}, so they are stored in plaintext",
@@ -129,7 +130,7 @@ var descriptions = []description{
 			"make it ignore the minimum versions"},
 	{ReasonOtherKeyInUse, report.Warn, "the API server encrypts with version {version}{on}, which is not the provider's active version",
 		"wait for the API server to poll its provider, which it does about once a minute"},
-	{ReasonNoEncryptedWrites, report.Warn, "the API server has not encrypted an object with the provider since it loaded its configuration{on}",
+	{ReasonNoEncryptedWrites, report.Warn, "the API server has not encrypted a Secret with the provider since it loaded its configuration{on}",
 		writeAdvice},
 }
 

@@ -2,6 +2,7 @@ package health
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/baokms/baokms/api/report"
@@ -38,7 +39,7 @@ var rules = []rule{
 	{id: CheckAPIServerReady, evaluateNode: checkAPIServerReady, requires: readyzFacts,
 		passed: "the API server's other readiness checks pass"},
 	{id: CheckAPIServerConfiguration, evaluateNode: checkConfiguration,
-		requires: "the metrics of Kubernetes 1.34 or later, and the expected file or a second API server",
+		requires: "the metrics of a second API server, or the expected file and the metrics of Kubernetes 1.34 or later",
 		passed:   "the API server has loaded the expected EncryptionConfiguration"},
 	{id: CheckAPIServerWrites, evaluateNode: checkWrites, requires: metricsFacts + " and a ready provider",
 		passed: "the API server has encrypted objects with the provider since it loaded its configuration"},
@@ -147,20 +148,41 @@ func checkConfiguration(f Facts, n Node) ([]Finding, bool) {
 	if n.Metrics != nil && n.Metrics.IsReloadFailing && !isExpected {
 		return findingIf(true, ReasonReloadFails), true
 	}
-	if loaded == "" {
-		return nil, false
-	}
 	if f.ConfigurationHash != "" {
-		return findingIf(!isExpected, ReasonConfigurationNotLoaded), true
+		return findingIf(loaded != "" && !isExpected, ReasonConfigurationNotLoaded), loaded != ""
 	}
-	var hashes []string
+	compared := 0
 	for _, other := range f.Nodes {
-		if hash := other.configurationHash(); hash != "" {
-			hashes = append(hashes, hash)
+		own, others := describeConfigurations(n, other)
+		if own != others {
+			return findingIf(true, ReasonConfigurationsDiffer, n.Name+": "+own), true
+		}
+		if own != "" {
+			compared++
 		}
 	}
-	differs := slices.ContainsFunc(hashes, func(hash string) bool { return hash != loaded })
-	return findingIf(differs, ReasonConfigurationsDiffer, fmt.Sprintf("%s: %.15s…", n.Name, loaded)), len(hashes) > 1
+	return nil, compared > 1
+}
+
+// describeConfigurations returns a comparable description of each loaded EncryptionConfiguration, or two
+// empty strings. An API server has no hash before Kubernetes 1.34 or without the file, and then only its
+// KMS v2 providers are known.
+func describeConfigurations(a, b Node) (string, string) {
+	switch {
+	case a.configurationHash() != "" && b.configurationHash() != "":
+		return fmt.Sprintf("%.15s…", a.configurationHash()), fmt.Sprintf("%.15s…", b.configurationHash())
+	case a.describeProviders() != "" && b.describeProviders() != "":
+		return a.describeProviders(), b.describeProviders()
+	}
+	return "", ""
+}
+
+// describeProviders returns "" if the providers are unknown. An unhealthy one reports no key.
+func (n Node) describeProviders() string {
+	if n.Metrics == nil || n.Metrics.ProviderKeys == nil || n.Readiness == nil || n.failsKMSCheck() {
+		return ""
+	}
+	return fmt.Sprintf("KMS v2 providers %q", slices.Sorted(maps.Keys(n.Metrics.ProviderKeys)))
 }
 
 func (n Node) configurationHash() string {
@@ -197,28 +219,30 @@ func checkWrites(f Facts, n Node) ([]Finding, bool) {
 }
 
 func checkEncryptedWrites(f Facts, n Node, isScanned bool) []Finding {
-	server, hasEncrypted := n.Metrics, n.hasEncrypted()
+	server := n.Metrics
 	switch {
 	case len(server.PlaintextReadResources) > 0:
 		return findingIf(true, ReasonPlaintextRead, server.PlaintextReadResources...)
 	case len(server.UndatedPlaintextResources) > 0 && !isScanned:
 		finding := Finding{Reason: ReasonUndatedPlaintext, Details: server.UndatedPlaintextResources}
 		isProven := server.ConfigurationHash != "" && slices.ContainsFunc(f.Nodes, func(other Node) bool {
-			return other.configurationHash() == server.ConfigurationHash && other.hasEncrypted()
+			return other.configurationHash() == server.ConfigurationHash && other.hasEncrypted(finding.Details...)
 		})
-		if !hasEncrypted && !isProven { // nothing suggests that the reload ended the plaintext writes
+		if !n.hasEncrypted(finding.Details...) && !isProven { // nothing suggests that the reload ended the plaintext writes
 			finding.Result = report.Unknown
 		}
 		return []Finding{finding}
-	case !hasEncrypted:
+	case !n.hasEncrypted(), f.ConfigurationHash == "" && !n.hasEncrypted("secrets"): // an expected file can omit Secrets
 		return findingIf(true, ReasonNoEncryptedWrites)
 	}
 	return findingIf(server.HasUnattributedPlaintext, ReasonUnattributedPlaintext)
 }
 
-// hasEncrypted reports whether the API server has written with the provider since its last reload.
-func (n Node) hasEncrypted() bool {
-	return n.Metrics != nil && n.Provider.hasAnyKey(n.Metrics.WriteKeyIDHashes)
+// hasEncrypted reports whether the API server has written with the provider since its last reload,
+// and that write can have come from the resource group of each given resource.
+func (n Node) hasEncrypted(resources ...string) bool {
+	return n.Metrics != nil && n.Provider.hasAnyKey(n.Metrics.WriteKeyIDHashes) &&
+		!slices.ContainsFunc(resources, func(resource string) bool { return slices.Contains(n.Metrics.UnprovenResources, resource) })
 }
 
 func checkReads(_ Facts, n Node) ([]Finding, bool) {

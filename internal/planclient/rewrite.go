@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -15,6 +16,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/baokms/baokms/api/v1alpha1"
+	"github.com/baokms/baokms/internal/apiserver/probe"
 	"github.com/baokms/baokms/internal/health"
 	"github.com/baokms/baokms/internal/rewrite"
 )
@@ -38,7 +40,7 @@ type RewriteOptions struct {
 // rewriter accesses the cluster being rewritten. *rewrite.Rewriter implements it.
 type rewriter interface {
 	DiscoverResources(ctx context.Context) ([]*metav1.APIResourceList, error)
-	HasKey(ctx context.Context, keyIDHash string) (bool, error)
+	ReadProviderKeys(ctx context.Context) (map[string]string, error)
 	RequireProviders(read func(context.Context) []health.Node)
 	Run(ctx context.Context, resources []schema.GroupVersionResource, o rewrite.RunOptions) error
 }
@@ -88,7 +90,7 @@ func (c *Client) rewriteResources(ctx context.Context, r rewriter, o RewriteOpti
 // checkRewriteSafe returns the cluster's plans, or a refusal if a plan or report blocks a rewrite. It
 // makes r check the reports again while it runs.
 func (c *Client) checkRewriteSafe(ctx context.Context, r rewriter, planName string) ([]v1alpha1.KMSRotationPlan, error) {
-	state, err := c.readRotationState(ctx, planName)
+	state, err := c.readRotationState(ctx, r, planName)
 	if err != nil {
 		return nil, fmt.Errorf("cannot determine whether a rewrite is safe: %w; use --ignore-plans to override", err)
 	}
@@ -124,10 +126,10 @@ func (c *Client) refreshReports(ctx context.Context, reports []v1alpha1.KMSNodeR
 
 // checkPlanMatchesCluster prevents a rewrite of one cluster from being credited to another's plan.
 func checkPlanMatchesCluster(ctx context.Context, r rewriter, plan *v1alpha1.KMSRotationPlan) error {
-	switch hasKey, err := r.HasKey(ctx, plan.Status.ActiveKeyIDHash); {
+	switch keys, err := r.ReadProviderKeys(ctx); {
 	case err != nil:
 		return fmt.Errorf("cannot verify that plan %s describes this cluster: %w", plan.Name, err)
-	case !hasKey:
+	case !slices.Contains(slices.Collect(maps.Values(keys)), plan.Status.ActiveKeyIDHash):
 		return refuse("the API server does not use the active key of plan %s; "+
 			"select the cluster to rewrite with --context, and the plan's cluster with --plan-context", plan.Name)
 	}
@@ -136,7 +138,7 @@ func checkPlanMatchesCluster(ctx context.Context, r rewriter, plan *v1alpha1.KMS
 
 // readRotationState reads the named plan and its provider's reports. Without a name, it reads those
 // of the local cluster, and succeeds if the CRDs are not installed.
-func (c *Client) readRotationState(ctx context.Context, planName string) (rotationState, error) {
+func (c *Client) readRotationState(ctx context.Context, r rewriter, planName string) (rotationState, error) {
 	reports, err := c.readReports(ctx)
 	if err != nil && !meta.IsNoMatchError(err) {
 		return rotationState{}, err
@@ -153,7 +155,13 @@ func (c *Client) readRotationState(ctx context.Context, planName string) (rotati
 	if err := c.api.List(ctx, &plans); err != nil && !meta.IsNoMatchError(err) {
 		return rotationState{}, fmt.Errorf("reading KMSRotationPlans: %w", err)
 	}
-	return selectLocalProviders(plans.Items, reports), nil
+	var providerKeys map[string]string
+	if slices.ContainsFunc(reports, func(r v1alpha1.KMSNodeReport) bool { return !r.IsOwnedByNode() }) {
+		if providerKeys, err = r.ReadProviderKeys(ctx); err != nil && !probe.IsDenied(err) {
+			return rotationState{}, err
+		}
+	}
+	return dropRemoteProviders(plans.Items, reports, providerKeys), nil
 }
 
 // recordRewrite annotates a plan with the rewritten resources. initial is the plan as it was read

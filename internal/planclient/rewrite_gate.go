@@ -24,12 +24,24 @@ type rotationState struct {
 	reports []v1alpha1.KMSNodeReport
 }
 
-// selectLocalProviders drops the providers that only nodes of other clusters report.
-func selectLocalProviders(plans []v1alpha1.KMSRotationPlan, reports []v1alpha1.KMSNodeReport) rotationState {
-	isLocal := map[string]bool{}
-	for _, r := range reports {
-		isLocal[r.Spec.ProviderName] = isLocal[r.Spec.ProviderName] || r.IsOwnedByNode()
+// locateProviders returns whether each known provider belongs to this cluster: it runs on one of its
+// Nodes, or an API server lists its name or uses one of its keys. providerKeys has the format of
+// metrics.Snapshot.ProviderKeys.
+func locateProviders(reports []v1alpha1.KMSNodeReport, providerKeys map[string]string) map[string]bool {
+	isLocal, isUsed := map[string]bool{}, map[string]bool{}
+	for name, hash := range providerKeys {
+		isLocal[name], isUsed[hash] = true, true
 	}
+	for _, r := range reports {
+		hasUsedKey := r.Status.Report != nil && r.Status.Report.ActiveKey != nil && isUsed[r.Status.Report.ActiveKey.KeyIDHash]
+		isLocal[r.Spec.ProviderName] = isLocal[r.Spec.ProviderName] || r.IsOwnedByNode() || hasUsedKey
+	}
+	return isLocal
+}
+
+// dropRemoteProviders drops the providers that only nodes of other clusters report.
+func dropRemoteProviders(plans []v1alpha1.KMSRotationPlan, reports []v1alpha1.KMSNodeReport, providerKeys map[string]string) rotationState {
+	isLocal := locateProviders(reports, providerKeys)
 	isRemote := func(provider string) bool {
 		local, reported := isLocal[provider]
 		return reported && !local

@@ -37,7 +37,8 @@ func TestRewriteIsBlockedByPlansAndReports(t *testing.T) {
 	settled, promoted, pending := newLocalReport("cp-1", "key-2"), newLocalReport("cp-2", "key-3"), newLocalReport("cp-3", "key-2")
 	pending.Status.Report.Rotation.Pending = &report.Pending{}
 	remote, expired := pending, pending
-	remote.OwnerReferences = nil
+	unowned := promoted
+	remote.OwnerReferences, unowned.OwnerReferences = nil, nil
 	expired.Status.ObservedAt = &metav1.Time{Time: now.Add(-time.Hour)}
 	stale, starting := safe, pending
 	stale.Generation++
@@ -59,11 +60,12 @@ func TestRewriteIsBlockedByPlansAndReports(t *testing.T) {
 		{"status predates a promotion", plans{safe}, reports{promoted}, "cp-2"},
 		{"excluded node", plans{excluding}, reports{settled, pending}, ""},
 		{"another cluster", plans{settling}, reports{remote}, ""},
+		{"no Node owns the report of the API server's key", plans{settling}, reports{unowned}, "KMSRotationPlan a"},
 		{"pending without a plan", nil, reports{pending}, "cp-3"},
 		{"different keys without a plan", nil, reports{settled, promoted}, "cp-2"},
 		{"expired report without a plan", nil, reports{settled, expired}, ""},
 	} {
-		got := strings.Join(selectLocalProviders(c.plans, c.reports).findBlockers(now), "\n")
+		got := strings.Join(dropRemoteProviders(c.plans, c.reports, map[string]string{"provider": "key-3"}).findBlockers(now), "\n")
 		if (got == "") != (c.blocker == "") || !strings.Contains(got, c.blocker) {
 			t.Errorf("%s: blockers = %q, want %q", c.name, got, c.blocker)
 		}

@@ -30,8 +30,8 @@ func (*fakeRewriter) DiscoverResources(context.Context) ([]*metav1.APIResourceLi
 		APIResources: []metav1.APIResource{{Name: "secrets", Verbs: metav1.Verbs{"list", "patch"}}}}}, nil
 }
 
-func (f *fakeRewriter) HasKey(_ context.Context, keyIDHash string) (bool, error) {
-	return keyIDHash == "key-2", f.metricsErr
+func (f *fakeRewriter) ReadProviderKeys(context.Context) (map[string]string, error) {
+	return map[string]string{"provider": "key-2"}, f.metricsErr
 }
 
 func (f *fakeRewriter) RequireProviders(read func(context.Context) []health.Node) {
@@ -68,7 +68,8 @@ func isRecorded(t *testing.T, c *Client) bool {
 
 func TestRewriteRunsAndIsRecordedOnlyIfPlansAllowIt(t *testing.T) {
 	safe, settling := newSafePlan("key-2"), newPlan("a", 2, v1alpha1.WaitingForTime, v1alpha1.ConditionReconciling)
-	remote := newLocalReport("cp-1", "key-2")
+	remote, unowned := newLocalReport("cp-1", "another"), newLocalReport("cp-1", "key-2")
+	unowned.OwnerReferences = nil
 	remote.OwnerReferences, remote.Status.Report.Rotation.Pending = nil, &report.Pending{}
 	unrelated := remote
 	unrelated.Spec.ProviderName = "b"
@@ -88,6 +89,7 @@ func TestRewriteRunsAndIsRecordedOnlyIfPlansAllowIt(t *testing.T) {
 		{"plans ignored", settling, nil, RewriteOptions{IgnorePlans: true}, "", true, false},
 		{"plaintext allowed", safe, nil, RewriteOptions{Options: rewrite.Options{AllowPlaintext: true}}, "", true, false},
 		{"unnamed plan of another cluster", safe, reports{remote}, RewriteOptions{}, "", true, false},
+		{"unnamed plan whose report no Node owns", settling, reports{unowned}, RewriteOptions{}, "KMSRotationPlan a", false, false},
 		{"named plan", safe, reports{unrelated}, named, "", true, true},
 		{"named plan with a rotating node", safe, reports{remote}, named, "cp-1", false, false},
 		{"named plan of another cluster", newSafePlan("other"), nil, named, "--plan-context", false, false},

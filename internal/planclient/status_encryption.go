@@ -60,21 +60,25 @@ type clusterState struct {
 
 // assessEncryption returns nil if the user asked about other clusters, or can read only their plans.
 func (s clusterState) assessEncryption(now time.Time) *view.Encryption {
-	facts := view.EncryptionFacts{ProviderNames: map[string]string{}}
+	facts, providerKeys := view.EncryptionFacts{ProviderNames: map[string]string{}}, map[string]string{}
 	for _, o := range s.servers.Servers {
 		server := view.APIServer{Name: o.Name, Reached: o.IsReached(), ListedSecrets: o.HasListedSecrets}
 		if o.Err != nil {
 			server.Error = o.Err.Error()
 		}
 		facts.APIServers = append(facts.APIServers, server)
-		for name, hash := range o.ProviderKeys {
+		if o.Metrics == nil {
+			continue
+		}
+		maps.Copy(providerKeys, o.Metrics.ProviderKeys)
+		for name, hash := range o.Metrics.ProviderKeys {
 			// A provider's names in further resource groups have a suffix, so its own name sorts first.
 			if other, isKnown := facts.ProviderNames[hash]; !isKnown || name < other {
 				facts.ProviderNames[hash] = name
 			}
 		}
 	}
-	local := s.selectLocal(facts.ProviderNames)
+	local := s.selectLocal(providerKeys)
 	reported := local.listNodeFacts(now)
 	hasFacts := len(reported) > 0 || slices.ContainsFunc(s.servers.Servers, func(o probe.Observation) bool { return o.Metrics != nil })
 	usesKMS := len(facts.ProviderNames) > 0 || len(local.reports) > 0
@@ -95,19 +99,9 @@ func (s clusterState) assessEncryption(now time.Time) *view.Encryption {
 	return encryption
 }
 
-// selectLocal returns the plans and reports of the providers that run on this cluster's Nodes, or that
-// its API servers use. providerNames maps the API servers' key ID hashes to their providers.
-func (s clusterState) selectLocal(providerNames map[string]string) rotationState {
-	isLocal := map[string]bool{}
-	for name := range maps.Values(providerNames) {
-		isLocal[name] = true
-	}
-	for _, r := range s.reports {
-		hasKey := r.Status.Report != nil && r.Status.Report.ActiveKey != nil
-		if r.IsOwnedByNode() || hasKey && providerNames[r.Status.Report.ActiveKey.KeyIDHash] != "" {
-			isLocal[r.Spec.ProviderName] = true
-		}
-	}
+// selectLocal returns the plans and reports of the providers that are known to belong to this cluster.
+func (s clusterState) selectLocal(providerKeys map[string]string) rotationState {
+	isLocal := locateProviders(s.reports, providerKeys)
 	return rotationState{
 		plans:   slices.DeleteFunc(slices.Clone(s.plans), func(p v1alpha1.KMSRotationPlan) bool { return !isLocal[p.Spec.ProviderName] }),
 		reports: slices.DeleteFunc(slices.Clone(s.reports), func(r v1alpha1.KMSNodeReport) bool { return !isLocal[r.Spec.ProviderName] }),

@@ -33,7 +33,7 @@ func newObservation(name, provider string) probe.Observation {
 	}
 	if name, isKMS := metrics.KMSProviderName(provider); isKMS {
 		keys := []string{"key-2"}
-		o.ProviderKeys, o.Metrics.KeyIDHashes, o.Metrics.WriteKeyIDHashes = map[string]string{name: keys[0]}, keys, keys
+		o.Metrics.ProviderKeys, o.Metrics.KeyIDHashes, o.Metrics.WriteKeyIDHashes = map[string]string{name: keys[0]}, keys, keys
 	}
 	return o
 }
@@ -147,7 +147,7 @@ func TestPlanWithoutReportsDoesNotHideFailingCluster(t *testing.T) {
 func TestStatusNamesKeyAfterFirstGroup(t *testing.T) {
 	server := newObservation("cp-1", "kms:v2:a")
 	for n := 2; n < 100; n++ {
-		server.ProviderKeys[fmt.Sprint("a-", n)] = server.ProviderKeys["a"]
+		server.Metrics.ProviderKeys[fmt.Sprint("a-", n)] = server.Metrics.ProviderKeys["a"]
 	}
 	e := clusterState{servers: probe.Result{Servers: []probe.Observation{server}}}.assessEncryption(time.Now())
 	if len(e.Keys) != 1 || e.Keys[0].ProviderName != "a" {

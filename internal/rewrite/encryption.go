@@ -63,14 +63,13 @@ func (r *Rewriter) EnforceEncryption(ctx context.Context) (hasProvider bool, err
 	return !r.guard.finds(health.ReasonKeyNotLoaded), nil
 }
 
-// HasKey reports whether keyIDHash, in base64url, identifies the current key of one of the API
-// server's KMS v2 providers.
-func (r *Rewriter) HasKey(ctx context.Context, keyIDHash string) (bool, error) {
+// ReadProviderKeys returns metrics.Snapshot.ProviderKeys of the API server.
+func (r *Rewriter) ReadProviderKeys(ctx context.Context) (map[string]string, error) {
 	snapshot, err := r.readEncryptionMetrics(ctx)
 	if err != nil {
-		return false, err
+		return nil, err
 	}
-	return slices.Contains(snapshot.KeyIDHashes, keyIDHash), nil
+	return snapshot.ProviderKeys, nil
 }
 
 // hasUncheckedWrites reports whether writes of the current resource are due for checkEncryption.

@@ -20,6 +20,9 @@ const healthTTL = time.Second
 // and can read those objects back until it restarts.
 var ErrUnhealthy = errors.New("the key that the API server writes with may be unavailable")
 
+// ErrConfigurationsDiffer means that the API servers have not loaded the same EncryptionConfiguration.
+var ErrConfigurationsDiffer = errors.New("another API server may be unable to read the rewritten objects")
+
 // healthGate holds the state of the health checks.
 type healthGate struct {
 	// mu guards the fields below. It is held during a check, so that no worker patches meanwhile.
@@ -76,6 +79,21 @@ func (r *Rewriter) checkHealthIfDue(ctx context.Context) (err error) {
 		g.passedAt = time.Now()
 	}
 	return nil
+}
+
+// checkConfigurationsAgree returns ErrConfigurationsDiffer if two reachable API servers differ. It must
+// follow a passed CheckHealth. It does not stop a rescue, during which no API server may restart.
+func (r *Rewriter) checkConfigurationsAgree(ctx context.Context) error {
+	var facts health.Facts
+	for _, o := range r.gate.cluster.Scrape(ctx) {
+		facts.Nodes = append(facts.Nodes, o.Node)
+	}
+	assessment := health.Assess(facts)
+	finding, differ := assessment.Find(health.ReasonConfigurationsDiffer)
+	if isRescue := assessment.Only(health.RewriteChecks...).Result() == report.Fail && r.isDecrypting(ctx); !differ || isRescue {
+		return ctx.Err()
+	}
+	return fmt.Errorf("%w: %s; %s", ErrConfigurationsDiffer, finding.Message(), finding.NextStep())
 }
 
 // isDecrypting reports whether the user accepts plaintext, and the API server has not written with a

@@ -28,9 +28,10 @@ type RunOptions struct {
 func (o RunOptions) logf(format string, args ...any) { o.Log(fmt.Sprintf(format, args...)) }
 
 // Run rewrites all objects of the resources. It lists them all and checks etcd's space before it
-// writes the first one. It returns the errors of Rewrite and ErrSizeUnknown. It also fails, after
-// the last resource, if an object was rejected or a dry run found a change (ErrObjectChange). A
-// dry run checks the health last.
+// writes the first one. It returns the errors of Rewrite and ErrSizeUnknown, and
+// ErrConfigurationsDiffer before the first object or after the last. It also fails, after the last
+// resource, if an object was rejected or a dry run found a change (ErrObjectChange). A dry run checks
+// the health last.
 func (r *Rewriter) Run(ctx context.Context, resources []schema.GroupVersionResource, o RunOptions) error {
 	if r.options.DryRun {
 		if err := r.prepareAndRewrite(ctx, resources, o); err != nil {
@@ -41,16 +42,22 @@ func (r *Rewriter) Run(ctx context.Context, resources []schema.GroupVersionResou
 	if err := r.checkHealthOrWarn(ctx, o); err != nil {
 		return fmt.Errorf("the rewrite did not start: %w", r.explainUnhealthy(err))
 	}
-	return r.prepareAndRewrite(ctx, resources, o)
+	if err := r.prepareAndRewrite(ctx, resources, o); err != nil {
+		return err
+	}
+	return r.checkConfigurationsAgree(ctx)
 }
 
-// checkHealthOrWarn only warns if the user may not read /readyz, because no flag skips the check.
+// checkHealthOrWarn also compares the API servers. It only warns if the user may not read /readyz, because
+// no flag skips the check.
 func (r *Rewriter) checkHealthOrWarn(ctx context.Context, o RunOptions) error {
-	err := r.CheckHealth(ctx)
-	if err == nil && !r.gate.isEvaluated {
+	if err := r.CheckHealth(ctx); err != nil {
+		return err
+	}
+	if !r.gate.isEvaluated {
 		o.Log("Warning: cannot check whether the KMS provider is healthy, because access to /readyz is denied")
 	}
-	return err
+	return r.checkConfigurationsAgree(ctx)
 }
 
 func (r *Rewriter) prepareAndRewrite(ctx context.Context, resources []schema.GroupVersionResource, o RunOptions) error {

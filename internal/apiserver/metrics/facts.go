@@ -6,6 +6,11 @@ type APIServerFacts struct {
 	// ConfigurationHash, KeyIDHashes and WriteKeyIDHashes are those of the Snapshot.
 	ConfigurationHash             string
 	KeyIDHashes, WriteKeyIDHashes []string
+	// ProviderKeys is that of the Snapshot. It is nil in the facts from a KMSNodeReport, which omits it.
+	ProviderKeys map[string]string
+	// UnprovenResources lists those of Secrets and UndatedPlaintextResources about which WriteKeyIDHashes
+	// proves nothing, because its providers may all belong to other resource groups.
+	UnprovenResources []string
 	// Writes lists how the API server has written each resource of its EncryptionConfiguration since
 	// it started, sorted by resource. It omits resources without writes, so it is empty for an idle
 	// API server. A KMSNodeReport keeps only the names of the entries for which UsesKMS is true.

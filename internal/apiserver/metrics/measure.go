@@ -28,13 +28,19 @@ func (s *Snapshot) IsSameProcess(other *Snapshot) bool {
 	return s.startedAt == other.startedAt && s.IDHash == other.IDHash
 }
 
-// ProviderKeys returns the current key_id hash of each KMS v2 provider, by its name in the
-// EncryptionConfiguration. The names are untrusted text.
-func (s *Snapshot) ProviderKeys() map[string]string { return maps.Clone(s.providerKeys) }
-
 // HasKMSWrites reports whether a KMS v2 provider has encrypted an object since the last reload. Unlike
 // WriteKeyIDHashes, it includes providers that no longer respond.
 func (s *Snapshot) HasKMSWrites() bool { return s.lastKMSWriteAt > s.reloadedAt }
+
+// MayEncrypt reports whether a provider that has encrypted an object since the last reload can be the
+// one that writes resource. A KMS v2 provider's name belongs to only one resource group, so the provider
+// must have read or written the resource. Before Kubernetes 1.34, the counters do not always name it.
+func (s *Snapshot) MayEncrypt(resource string) bool {
+	counts := s.resources[resource]
+	return slices.ContainsFunc(s.writeProviders, func(provider string) bool {
+		return s.ConfigurationHash == "" || counts.writes[provider] > 0 || counts.reads[provider] > 0
+	})
+}
 
 // HasReloaded reports whether the API server has loaded another EncryptionConfiguration since it started.
 func (s *Snapshot) HasReloaded() bool { return s.reloadedAt > 0 }

@@ -86,6 +86,9 @@ type Snapshot struct {
 	// WriteKeyIDHashes is the subset of KeyIDHashes whose provider has encrypted an object since
 	// the EncryptionConfiguration was last loaded.
 	WriteKeyIDHashes []string
+	// ProviderKeys has the entries of KeyIDHashes by their providers' names in the
+	// EncryptionConfiguration. It is not nil. The names are untrusted text.
+	ProviderKeys map[string]string
 
 	// startedAt and reloadedAt are Unix times in seconds. reloadedAt is 0 until the first reload.
 	startedAt, reloadedAt float64
@@ -95,7 +98,6 @@ type Snapshot struct {
 	secrets               secretActivity
 	resources             map[string]operations
 	failedReads           map[string]float64
-	providerKeys          map[string]string
 	// writeProviders lists the providers of WriteKeyIDHashes, named as in ResourceWrites.
 	writeProviders       []string
 	cacheInitializations map[string]float64
@@ -158,7 +160,7 @@ func Parse(body io.Reader) (*Snapshot, error) {
 
 // setKeys derives the current keys from each provider's latest Status response and write.
 func (s *Snapshot) setKeys(announced, written map[string]keySample) {
-	s.providerKeys = map[string]string{}
+	s.ProviderKeys = map[string]string{}
 	for _, w := range written {
 		s.lastKMSWriteAt = max(s.lastKMSWriteAt, w.timestamp)
 	}
@@ -172,7 +174,7 @@ func (s *Snapshot) setKeys(announced, written map[string]keySample) {
 		if w := written[provider]; w.timestamp > t.timestamp {
 			t = w // the API server cannot encrypt with the new key yet
 		}
-		s.providerKeys[provider] = t.keyIDHash
+		s.ProviderKeys[provider] = t.keyIDHash
 		s.KeyIDHashes = append(s.KeyIDHashes, t.keyIDHash)
 		if written[provider].timestamp > s.reloadedAt {
 			s.WriteKeyIDHashes = append(s.WriteKeyIDHashes, t.keyIDHash)

@@ -78,6 +78,7 @@ func (s *Snapshot) Facts() APIServerFacts {
 		ConfigurationHash:        s.ConfigurationHash,
 		KeyIDHashes:              s.KeyIDHashes,
 		WriteKeyIDHashes:         s.WriteKeyIDHashes,
+		ProviderKeys:             s.ProviderKeys,
 		HasUnattributedPlaintext: s.hasUnattributedPlaintext(),
 		Writes:                   s.describeWrites(nil),
 		OmitsSecrets:             s.hasOmittedSecretsSinceStart(),
@@ -87,6 +88,9 @@ func (s *Snapshot) Facts() APIServerFacts {
 		facts.PlaintextResources = s.plaintextResources()
 	} else {
 		facts.UndatedPlaintextResources = slices.DeleteFunc(s.plaintextResources(), s.wasEncryptedSinceReload)
+	}
+	if len(s.WriteKeyIDHashes) > 0 {
+		facts.UnprovenResources = slices.DeleteFunc(append([]string{"secrets"}, facts.UndatedPlaintextResources...), s.MayEncrypt)
 	}
 	facts.UnreadableResources, facts.UndatedUnreadableResources = s.dateFailedReads()
 	return facts

@@ -100,7 +100,7 @@ func TestFactsOfUnattributedAndUndatedPlaintext(t *testing.T) {
 		"failed reload": {writeCounters("secrets", 1, 0) + reloadSample("failure", 5), APIServerFacts{PlaintextResources: []string{"secrets"}}},
 	} {
 		got := mustParse(t, 1, c.samples).Facts()
-		got.Writes = nil // see TestWritesNameProviderOfEachResource
+		got.Writes, got.ProviderKeys = nil, nil // see TestWritesNameProviderOfEachResource
 		if !reflect.DeepEqual(got, c.want) {
 			t.Errorf("%s: Facts() = %+v, want %+v", name, got, c.want)
 		}

@@ -84,6 +84,18 @@ func Observe(ctx context.Context, config *rest.Config) (Result, error) {
 	if err != nil {
 		return Result{}, err
 	}
+	observations := c.Scrape(ctx)
+	var measurements sync.WaitGroup // each goroutine writes one observation and ends with its requests
+	for i := range observations {
+		measurements.Go(func() { observations[i].measure(ctx) })
+	}
+	measurements.Wait()
+	return Result{observations, c.discoveryErr}, nil
+}
+
+// Scrape reads the readiness and the metrics of each API server once. It returns the observations of
+// Result.Servers, but reads no object.
+func (c *Cluster) Scrape(ctx context.Context) []Observation {
 	var entry Observation
 	members := make([]Observation, len(c.members))
 	var scrapes sync.WaitGroup // each goroutine writes one observation and ends with its requests
@@ -95,12 +107,7 @@ func Observe(ctx context.Context, config *rest.Config) (Result, error) {
 		}
 	}
 	scrapes.Wait()
-	observations := mergeDuplicates(members, entry)
-	for i := range observations {
-		scrapes.Go(func() { observations[i].measure(ctx) })
-	}
-	scrapes.Wait()
-	return Result{observations, c.discoveryErr}, nil
+	return mergeDuplicates(members, entry)
 }
 
 // mergeDuplicates returns one observation for each process.

@@ -32,8 +32,6 @@ const (
 type Observation struct {
 	// Node has the server's name, and its readiness and metrics if they could be read.
 	health.Node
-	// ProviderKeys is the result of metrics.Snapshot.ProviderKeys.
-	ProviderKeys map[string]string
 	// HasListedSecrets is true if a request to list Secrets succeeded. ReadErr explains why it did not.
 	HasListedSecrets bool
 	ReadErr          error
@@ -66,7 +64,7 @@ func (s *Server) scrape(ctx context.Context) Observation {
 		o.Err = err
 		return o
 	}
-	o.snapshot, o.Metrics, o.ProviderKeys = snapshot, new(snapshot.Facts()), snapshot.ProviderKeys()
+	o.snapshot, o.Metrics = snapshot, new(snapshot.Facts())
 	return o
 }
 
@@ -105,7 +103,7 @@ func (o *Observation) sample(ctx context.Context, resource string, readsNewest b
 		// The watch cache keeps an object whose provider a reload has removed, so only its own read fails again.
 		reads.all = slices.Contains(o.Metrics.UndatedUnreadableResources, resource) && o.snapshot.HasReloaded()
 		// Without an encrypted write since the reload, only the order of the writes dates the plaintext ones.
-		reads.history = slices.Contains(o.Metrics.UndatedPlaintextResources, resource) && !o.snapshot.HasKMSWrites()
+		reads.history = slices.Contains(o.Metrics.UndatedPlaintextResources, resource) && !o.snapshot.MayEncrypt(resource)
 	}
 	sample, isListed, err := o.server.readResource(ctx, schema.ParseGroupResource(resource), reads)
 	if isDecodingFailure(err) {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/onsi/gomega"
+	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/baokms/baokms/internal/testutil/must"
@@ -159,4 +160,28 @@ func TestStatusRepeatsFailedReadAfterReload(t *testing.T) {
 		t.Fatal("the API server still reads plaintext")
 	}
 	s.assertStatus(4, "reads_fail")
+}
+
+// A reload puts identity first for Secrets, while another resource group remains encrypted.
+func TestStatusIgnoresWritesOfAnotherResourceGroup(t *testing.T) {
+	t.Parallel()
+	c := newReloadingCluster(t)
+	s := c.startServer(c.kms)
+	s.MustCreateSecret("encrypted")
+	second := framework.KMS("second", c.provider.Files.Socket)
+	configuration := framework.EncryptionConfig{
+		{Resources: []string{"secrets"}, Providers: []framework.EncryptionProvider{framework.Identity(), c.kms}},
+		{Resources: []string{"configmaps"}, Providers: []framework.EncryptionProvider{second, framework.Identity()}},
+	}
+	must.Succeed(t, configuration.Write(s.file))
+	s.waitForReload("success")
+	configMap := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: "encrypted"}}
+	_, err := s.Client().CoreV1().ConfigMaps("default").Create(t.Context(), configMap, metav1.CreateOptions{})
+	must.Succeed(t, err)
+	s.assertStatus(0, "no_encrypted_writes")
+
+	s.MustCreateSecret("temporary")
+	c.assertPlaintext("temporary", true)
+	s.deleteSecret("temporary")
+	s.assertStatus(6, "undated_plaintext")
 }
