@@ -29,10 +29,6 @@ func matches(pattern, name string) bool {
 
 func isSameResource(a, b string) bool { return matches(a, b) && matches(b, a) }
 
-func isWildcard(name string) bool {
-	return encryptionconfig.ParseResource(name).Name == encryptionconfig.Wildcard
-}
-
 func containsResource(list []string, name string) bool {
 	return slices.ContainsFunc(list, func(other string) bool { return isSameResource(other, name) })
 }

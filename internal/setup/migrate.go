@@ -17,18 +17,11 @@ import (
 	"github.com/baokms/baokms/internal/provider/config"
 )
 
-// formatProviders returns providers as indented YAML. It preserves the original scalars, so that a
+// formatProvider returns a provider as indented YAML. It preserves the original scalars, so that a
 // key named 2026-01-01 is not converted to a timestamp.
-func formatProviders(providers []encryptionconfig.Provider) (string, error) {
-	var result string
-	for _, provider := range providers {
-		text, err := yaml.Marshal([]*yaml.Node{provider.Source()})
-		if err != nil {
-			return "", err
-		}
-		result += strings.ReplaceAll("\n"+strings.TrimSpace(string(text)), "\n", "\n      ")
-	}
-	return result, nil
+func formatProvider(provider encryptionconfig.Provider) (string, error) {
+	text, err := yaml.Marshal([]*yaml.Node{provider.Source()})
+	return strings.ReplaceAll("\n"+strings.TrimSpace(string(text)), "\n", "\n      "), err
 }
 
 // encryptionPathFix explains how to locate the existing file.

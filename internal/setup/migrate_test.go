@@ -47,7 +47,7 @@ func TestMigrateFromRKE2(t *testing.T) {
 	dir, _ := mustInit(t, o)
 	const want = "\n          timeout: 3s\n" +
 		`      - {"aescbc": {"keys": [{"name": "aescbckey", "secret": "` + localKey + `"}]}}` + "\n" +
-		`      - {"identity": {}}` + "\n"
+		"      - identity: {}\n"
 	if got := readFile(t, filepath.Join(dir, bundle.EncryptFile)); !strings.HasSuffix(got, want) {
 		t.Errorf("got:\n%s\nwant suffix:%s", got, want)
 	}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 
@@ -176,7 +177,7 @@ func checkEncryptionConfig(t testingT, raw []byte, o Options) {
 	if err := yaml.UnmarshalStrict(raw, &e); err != nil {
 		t.Fatalf("%v in\n%s", err, raw)
 	}
-	if len(e.Resources) != 1 || !reflect.DeepEqual(e.Resources[0].Resources, o.Resources) || len(e.Resources[0].Providers) != 2 {
+	if len(e.Resources) != 1 || !slices.Equal(e.Resources[0].Resources, slices.Sorted(slices.Values(o.Resources))) || len(e.Resources[0].Providers) != 2 {
 		t.Fatalf("EncryptionConfiguration resources = %+v, want %q", e.Resources, o.Resources)
 	}
 	found := 0

@@ -8,6 +8,7 @@ import (
 
 	"github.com/baokms/baokms/internal/apiserver/encryptionconfig"
 	"github.com/baokms/baokms/internal/apiserver/resources"
+	"github.com/baokms/baokms/internal/install/transition"
 	"github.com/baokms/baokms/internal/provider/cli/output"
 )
 
@@ -146,11 +147,9 @@ func (p flagProblems) addRulesProblem(err error, o *Options) {
 	case errors.Is(err, errSourceConflict):
 		p.add("migrate-from", "refers to a file that groups the resources differently than the earlier runs",
 			"if no node uses the bundles yet, delete groups under "+recordedKey+" in "+settingsFile)
-	case errors.Is(err, errSharedWildcard):
-		p.add(flag, "changes a wildcard but not the other resources with its provider name, which the API server does not allow",
-			"leave the wildcard as it is, or change all resources of its group in "+settingsFile+" with it")
-	case errors.Is(err, errNoOrder):
-		p.add(flag, "cannot be ordered so that each wildcard follows the resources that it matches", "add the wildcards in a separate run")
+	case errors.Is(err, transition.ErrInexpressible):
+		p.add(flag, "needs a wildcard twice, or before a resource that it matches, which the API server does not allow",
+			"add each wildcard in a separate run, and change an existing one only with all resources of its group in "+settingsFile)
 	default: // Omit the error, which may quote a key.
 		p.add("migrate-from", "refers to a file whose providers cannot be copied", "remove YAML tags from a copy of the file")
 	}

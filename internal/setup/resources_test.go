@@ -296,7 +296,11 @@ func TestMigrationSourceCanFollowTheFirstRun(t *testing.T) {
 	assertStages(t, plain.Dir, map[string]string{"configmaps": stagedFromPlaintext("kms"), "secrets": stagedFromPlaintext("kms-2")})
 
 	o.Dir = initResources(t, "secrets", "pods")
-	assertRejected(t, "one group in two rules", o)
+	runInit(t, o)
+	assertStages(t, o.Dir, map[string]string{"secrets": first, "pods": first})
+
+	o.Dir = initResources(t, "*.")
+	assertRejected(t, "a wildcard covers two rules", o)
 	editSettings(t, o.Dir, `(?s)  groups:.*`, "")
 	runInit(t, o)
 }

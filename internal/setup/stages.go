@@ -1,11 +1,11 @@
 package setup
 
 import (
-	"errors"
 	"slices"
 
 	"github.com/baokms/baokms/internal/apiserver/encryptionconfig"
 	"github.com/baokms/baokms/internal/bundle"
+	"github.com/baokms/baokms/internal/install/transition"
 )
 
 // encryptionRule is an element of an EncryptionConfiguration's resources list.
@@ -22,46 +22,72 @@ var encryptionFiles = []string{bundle.PrepareFile, bundle.EncryptFile, bundle.Fi
 
 const identityProvider = "\n      - identity: {}"
 
-// The reasons why the API server would accept no EncryptionConfiguration for a stage.
-var (
-	errSharedWildcard = errors.New("a wildcard cannot change separately from the rest of its group")
-	errNoOrder        = errors.New("each of two groups has a wildcard that matches a resource of the other")
-)
-
-// buildRules returns the rules of one of the encryptionFiles. The stages concern only the staged
-// resources, which can include removed ones. source is empty without --migrate-from.
+// buildRules returns the rules of one of the encryptionFiles, or transition.ErrInexpressible. The stages
+// concern only the staged resources, which can include removed ones. source is empty without --migrate-from.
 func (groups resourceGroups) buildRules(file string, staged []string, source *encryptionconfig.Config) ([]encryptionRule, error) {
+	layout, err := groups.buildLayout(file, staged, source)
+	if err != nil {
+		return nil, err
+	}
+	arranged, err := layout.ArrangeRules()
+	if err != nil {
+		return nil, err
+	}
 	var rules []encryptionRule
-	usedKMSRules := map[*encryptionconfig.Rule]bool{}
+	for _, r := range arranged {
+		rules = append(rules, newEncryptionRule(r))
+	}
+	return rules, nil
+}
+
+// buildLayout returns the layout of one of the encryptionFiles. This provider's keys have only a name, and
+// the others are those of listPreviousKeys.
+func (groups resourceGroups) buildLayout(file string, staged []string, source *encryptionconfig.Config) (transition.Layout, error) {
+	layout := transition.Layout{}
 	for _, g := range groups {
-		changing := selectResources(allEntries(g), func(name string) bool { return containsResource(staged, name) })
-		switch {
-		case !g.isEncrypted():
-			rules = append(rules, encryptionRule{Resources: g.Resources, Before: identityProvider})
-			continue
-		case file == bundle.FinalFile || len(changing) == 0:
-			rules = append(rules, encryptionRule{Resources: g.Resources, Name: g.Name})
+		own := []encryptionconfig.Key{encryptionconfig.Plaintext}
+		if g.isEncrypted() {
+			own = []encryptionconfig.Key{{Type: encryptionconfig.KMSv2, Name: g.Name}}
+		}
+		for _, name := range g.Resources {
+			layout[encryptionconfig.ParseResource(name).String()] = own
+		}
+		if !g.isEncrypted() || file == bundle.FinalFile {
 			continue
 		}
-		previous := findSourceRule(source, changing[0])
-		if usedKMSRules[previous] || slices.ContainsFunc(changing, func(name string) bool { return findSourceRule(source, name) != previous }) {
-			return nil, errSourceConflict
-		}
-		providers := identityProvider
-		if previous != nil {
-			var err error
-			if providers, err = formatProviders(previous.Providers); err != nil {
+		for _, name := range selectResources(allEntries(g), func(name string) bool { return containsResource(staged, name) }) {
+			previous, err := listPreviousKeys(source, name)
+			if err != nil {
 				return nil, err
 			}
-			usedKMSRules[previous] = slices.ContainsFunc(previous.Providers, encryptionconfig.Provider.IsKMS)
+			keys := slices.Concat(own, previous)
+			if file == bundle.PrepareFile {
+				keys = slices.Concat(previous, own)
+			}
+			layout[encryptionconfig.ParseResource(name).String()] = keys
 		}
-		groupRules, err := g.stageResources(file, changing, providers)
-		if err != nil {
-			return nil, err
-		}
-		rules = append(rules, groupRules...)
 	}
-	return orderRules(slices.DeleteFunc(rules, func(r encryptionRule) bool { return len(r.Resources) == 0 }))
+	return layout, nil
+}
+
+// listPreviousKeys returns one key for each provider of a resource in source. Its Material is the provider's
+// YAML, so that the files keep the provider as the user wrote it.
+func listPreviousKeys(source *encryptionconfig.Config, name string) (keys []encryptionconfig.Key, err error) {
+	rule := findSourceRule(source, name)
+	if rule == nil {
+		return []encryptionconfig.Key{encryptionconfig.Plaintext}, nil
+	}
+	for _, provider := range rule.Providers {
+		key := encryptionconfig.Plaintext
+		if hasKey(provider) {
+			key.Type = provider.Type
+			if key.Material, err = formatProvider(provider); err != nil {
+				return nil, err
+			}
+		}
+		keys = append(keys, key)
+	}
+	return keys, nil
 }
 
 // findSourceRule returns the rule that encrypts a resource in source, or nil.
@@ -77,55 +103,19 @@ func findSourceRule(source *encryptionconfig.Config, name string) *encryptioncon
 	return nil
 }
 
-// stageResources returns the group's rules for bundle.PrepareFile or bundle.EncryptFile, in which
-// only the changing resources have the previous providers.
-func (g resourceGroup) stageResources(file string, changing []string, previous string) ([]encryptionRule, error) {
-	own := encryptionRule{Resources: slices.Concat(g.Resources, withoutResources(changing, g.Resources...)), Name: g.Name}
-	isWholeGroup := len(changing) == len(own.Resources)
-	// A provider name must not repeat, but a resource may. The API server then joins its providers.
-	other := encryptionRule{Resources: changing, Before: previous}
-	switch {
-	case encryptionconfig.CheckResources(own.Resources) != nil, !isWholeGroup && slices.ContainsFunc(changing, isWildcard):
-		return nil, errSharedWildcard
-	case !isWholeGroup && file == bundle.PrepareFile:
-		return []encryptionRule{other, own}, nil
-	case !isWholeGroup:
-		return []encryptionRule{own, other}, nil
-	case file == bundle.PrepareFile:
-		own.Before = previous
-	default:
-		own.After = previous
-	}
-	return []encryptionRule{own}, nil
-}
-
-// orderRules moves each rule behind those that its wildcards match, as the API server requires. Rules
-// that repeat a resource keep their order.
-func orderRules(rules []encryptionRule) (ordered []encryptionRule, err error) {
-	for len(rules) > 0 {
-		next := findFirstRule(rules)
-		if next < 0 {
-			return nil, errNoOrder
-		}
-		ordered, rules = append(ordered, rules[next]), slices.Concat(rules[:next], rules[next+1:])
-	}
-	return ordered, nil
-}
-
-// findFirstRule returns the index of the first rule that can precede all others, or -1.
-func findFirstRule(rules []encryptionRule) int {
-	for i, rule := range rules {
-		canPrecede := true
-		for j, other := range rules {
-			for _, name := range other.Resources {
-				if slices.ContainsFunc(rule.Resources, func(own string) bool { return matches(own, name) && (j < i || j > i && isWildcard(own)) }) {
-					canPrecede = false
-				}
-			}
-		}
-		if canPrecede {
-			return i
+// newEncryptionRule converts a rule with the keys of buildLayout.
+func newEncryptionRule(r encryptionconfig.KeyRule) encryptionRule {
+	rule := encryptionRule{Resources: r.Resources}
+	others := &rule.Before
+	for _, key := range r.Keys {
+		switch {
+		case key.Name != "":
+			rule.Name, others = key.Name, &rule.After
+		case key == encryptionconfig.Plaintext:
+			*others += identityProvider
+		default:
+			*others += key.Material
 		}
 	}
-	return -1
+	return rule
 }

@@ -21,7 +21,7 @@ type rule = encryptionconfig.KeyRule
 // Render returns an EncryptionConfiguration with the layout l, which must not be empty. It copies each
 // provider from the first source that has it.
 func (l Layout) Render(sources ...*encryptionconfig.Config) ([]byte, error) {
-	rules, err := l.arrangeRules()
+	rules, err := l.ArrangeRules()
 	if err != nil {
 		return nil, err
 	}
@@ -35,9 +35,10 @@ func (l Layout) Render(sources ...*encryptionconfig.Config) ([]byte, error) {
 	return append([]byte(header), content...), nil
 }
 
-// arrangeRules mentions each KMS provider once. If resources share one but differ in other keys, it
-// repeats them in several rules, whose providers the API server concatenates.
-func (l Layout) arrangeRules() (rules []rule, err error) {
+// ArrangeRules returns rules with the layout l, or ErrInexpressible. They mention each KMS provider once.
+// If resources share one but differ in other keys, it repeats them in several rules, whose providers the
+// API server concatenates.
+func (l Layout) ArrangeRules() (rules []encryptionconfig.KeyRule, err error) {
 	remaining := maps.Clone(l)
 	// A rule cannot list both a wildcard and a name that it matches.
 	for _, resource := range listResources(l) {
@@ -47,12 +48,14 @@ func (l Layout) arrangeRules() (rules []rule, err error) {
 	}
 	for len(remaining) > 0 {
 		r, found := remaining.findFirstRule()
-		if !found {
+		if !found || encryptionconfig.CheckResources(r.Resources) != nil {
 			return nil, ErrInexpressible
 		}
 		for _, resource := range r.Resources {
 			if remaining[resource] = remaining[resource][len(r.Keys):]; len(remaining[resource]) == 0 {
 				delete(remaining, resource)
+			} else if encryptionconfig.ParseResource(resource).Name == encryptionconfig.Wildcard {
+				return nil, ErrInexpressible
 			}
 		}
 		rules = append(rules, r)

@@ -11,12 +11,12 @@ apiVersion: apiserver.config.k8s.io/v1
 kind: EncryptionConfiguration
 resources:
   - resources:
-      - "secrets"
+      - "*.apps"
     providers:
       - kms:
           apiVersion: v2
           # The name is part of the prefix of every encrypted object in etcd. Never change it.
-          name: "openbao-kms-workload-a"
+          name: "openbao-kms-workload-a-3"
           endpoint: "unix:///run/openbao-kms/kms.sock"
           # Longer than the provider's openbao.timeout (2s), so that the API server logs the
           # provider's error instead of a timeout.
@@ -33,16 +33,12 @@ resources:
           # provider's error instead of a timeout.
           timeout: 3s
   - resources:
-      - "events"
-    providers:
-      - identity: {}
-  - resources:
-      - "*.apps"
+      - "secrets"
     providers:
       - kms:
           apiVersion: v2
           # The name is part of the prefix of every encrypted object in etcd. Never change it.
-          name: "openbao-kms-workload-a-3"
+          name: "openbao-kms-workload-a"
           endpoint: "unix:///run/openbao-kms/kms.sock"
           # Longer than the provider's openbao.timeout (2s), so that the API server logs the
           # provider's error instead of a timeout.

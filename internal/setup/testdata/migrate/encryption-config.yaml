@@ -12,17 +12,17 @@ apiVersion: apiserver.config.k8s.io/v1
 kind: EncryptionConfiguration
 resources:
   - resources:
-      - "secrets"
+      - "*.apps"
     providers:
       - kms:
           apiVersion: v2
           # The name is part of the prefix of every encrypted object in etcd. Never change it.
-          name: "openbao-kms-workload-a"
+          name: "openbao-kms-workload-a-3"
           endpoint: "unix:///run/openbao-kms/kms.sock"
           # Longer than the provider's openbao.timeout (2s), so that the API server logs the
           # provider's error instead of a timeout.
           timeout: 3s
-      - aescbc: {keys: [{name: 2026-01-01, secret: MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=}, {name: 2025-01-01, secret: ZmVkY2JhOTg3NjU0MzIxMGZlZGNiYTk4NzY1NDMyMTA=}]}
+      - kms: {name: oldest, endpoint: "unix:///run/other/v1.sock", cachesize: 100, timeout: 3s}
       - identity: {}
   - resources:
       - "configmaps"
@@ -41,19 +41,15 @@ resources:
           endpoint: unix:///run/other/v2.sock
       - identity: {}
   - resources:
-      - "events"
-    providers:
-      - identity: {}
-  - resources:
-      - "*.apps"
+      - "secrets"
     providers:
       - kms:
           apiVersion: v2
           # The name is part of the prefix of every encrypted object in etcd. Never change it.
-          name: "openbao-kms-workload-a-3"
+          name: "openbao-kms-workload-a"
           endpoint: "unix:///run/openbao-kms/kms.sock"
           # Longer than the provider's openbao.timeout (2s), so that the API server logs the
           # provider's error instead of a timeout.
           timeout: 3s
-      - kms: {name: oldest, endpoint: "unix:///run/other/v1.sock", cachesize: 100, timeout: 3s}
+      - aescbc: {keys: [{name: 2026-01-01, secret: MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=}, {name: 2025-01-01, secret: ZmVkY2JhOTg3NjU0MzIxMGZlZGNiYTk4NzY1NDMyMTA=}]}
       - identity: {}

@@ -14,17 +14,6 @@ apiVersion: apiserver.config.k8s.io/v1
 kind: EncryptionConfiguration
 resources:
   - resources:
-      - "secrets"
-    providers:
-      - kms:
-          apiVersion: v2
-          # The name is part of the prefix of every encrypted object in etcd. Never change it.
-          name: "workload-a"
-          endpoint: "unix:///run/openbao-kms/kms.sock"
-          # Longer than the provider's openbao.timeout (2s), so that the API server logs the
-          # provider's error instead of a timeout.
-          timeout: 3s
-  - resources:
       - "configmaps"
     providers:
       - identity: {}
@@ -32,6 +21,17 @@ resources:
           apiVersion: v2
           # The name is part of the prefix of every encrypted object in etcd. Never change it.
           name: "workload-a-2"
+          endpoint: "unix:///run/openbao-kms/kms.sock"
+          # Longer than the provider's openbao.timeout (2s), so that the API server logs the
+          # provider's error instead of a timeout.
+          timeout: 3s
+  - resources:
+      - "secrets"
+    providers:
+      - kms:
+          apiVersion: v2
+          # The name is part of the prefix of every encrypted object in etcd. Never change it.
+          name: "workload-a"
           endpoint: "unix:///run/openbao-kms/kms.sock"
           # Longer than the provider's openbao.timeout (2s), so that the API server logs the
           # provider's error instead of a timeout.

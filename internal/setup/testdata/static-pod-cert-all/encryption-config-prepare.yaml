@@ -14,9 +14,9 @@ apiVersion: apiserver.config.k8s.io/v1
 kind: EncryptionConfiguration
 resources:
   - resources:
-      - "secrets"
-      - "configmaps"
       - "*.example.net"
+      - "configmaps"
+      - "secrets"
     providers:
       - identity: {}
       - kms:

@@ -13,9 +13,9 @@ apiVersion: apiserver.config.k8s.io/v1
 kind: EncryptionConfiguration
 resources:
   - resources:
-      - "secrets"
-      - "configmaps"
       - "*.example.net"
+      - "configmaps"
+      - "secrets"
     providers:
       - kms:
           apiVersion: v2
