@@ -98,7 +98,7 @@ func (e peerError) Unwrap() error { return e.error }
 func newUnreachableError(name string, err error) error {
 	remedy := "repair it, or wait until it has left the endpoints of the kubernetes Service"
 	if _, _, notAddress := net.SplitHostPort(name); notAddress != nil {
-		remedy = "repair it or, if the node no longer exists, run 'kubectl delete node " + name + "'"
+		remedy = "repair it or, if the node no longer exists, run 'kubectl delete node " + name + "' and wait until its pods are gone"
 	}
 	return peerError{error: fmt.Errorf("the installer cannot reach the API server on %s: %w; %s", name, err, remedy), names: []string{name}}
 }

@@ -71,7 +71,23 @@ func (i *installer) readStartupChecks(ctx context.Context) ([]report.Check, erro
 
 func (i *installer) runDoctor(ctx context.Context) error {
 	checks, err := i.readStartupChecks(ctx)
-	return cmp.Or(err, refuseFailures("doctor", checks))
+	return cmp.Or(err, i.refuseStartupFailures(checks))
+}
+
+// refuseStartupFailures also names the provider's edited files, which the installer does not replace.
+func (i *installer) refuseStartupFailures(checks []report.Check) error {
+	err := refuseFailures("doctor", checks)
+	var edited []string
+	for _, f := range i.spec.FilesWithRole(bundle.RoleProvider) {
+		if f.Source == "" && exists(f.Target) && !isInstalled(f) {
+			edited = append(edited, f.Target)
+		}
+	}
+	if err == nil || len(edited) == 0 {
+		return err
+	}
+	return fmt.Errorf("%w\nThese files differ from the bundle: %s. To install the bundle's version, move a file away and run the command again",
+		err, strings.Join(edited, ", "))
 }
 
 // probeProvider encrypts and decrypts through the running provider and OpenBao.

@@ -20,7 +20,7 @@ const peerTimeout = 30 * time.Second
 // unhealthy, it returns a peerError instead, so that a playbook continues to those nodes.
 func (i *installer) verifyHealth(ctx context.Context, o observation) error {
 	checks, err := i.readStartupChecks(ctx)
-	if err = cmp.Or(err, refuseFailures("doctor", checks)); err != nil {
+	if err = cmp.Or(err, i.refuseStartupFailures(checks)); err != nil {
 		return fmt.Errorf("the installation is not healthy: %w", err)
 	}
 	start, isWaiting := time.Now(), false

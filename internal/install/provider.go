@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"os/exec"
 	"slices"
 	"time"
 
@@ -65,7 +66,7 @@ func (i *installer) installProvider(ctx context.Context) error {
 	isCurrent := isInstalled(record) && len(system)+len(files) == 0 && exists(i.spec.serviceFile().Target) &&
 		!exists(updateMarkerPath) && !i.usesOtherBinary(ctx)
 	if isCurrent && (!i.canStartProvider() || i.isProviderListening(ctx)) {
-		return nil
+		return i.enableService(ctx)
 	}
 	if err := cmp.Or(checkRestartSpace(), readSources(files)); err != nil {
 		return i.noteRevokedKey(err, files)
@@ -239,7 +240,19 @@ func (i *installer) configureAndStartProvider(ctx context.Context, files []bundl
 	if needsRestart {
 		return i.applyChange("Restart "+i.spec.Service, func() error { return i.startProvider(ctx, true) })
 	}
-	return nil
+	return i.enableService(ctx)
+}
+
+// enableService makes a running provider start at the next boot. The API server cannot start without it.
+func (i *installer) enableService(ctx context.Context) error {
+	if i.spec.Platform == bundle.StaticPod {
+		return nil
+	}
+	// The exit code is also 0 for a service that is enabled only until the next boot.
+	if state, _ := exec.CommandContext(ctx, "systemctl", "is-enabled", i.spec.Service).Output(); string(bytes.TrimSpace(state)) == "enabled" {
+		return nil
+	}
+	return i.applyChange("Enable "+i.spec.Service, func() error { return runCommand(ctx, "systemctl", "enable", i.spec.Service) })
 }
 
 // canStartProvider is false for a static pod until kubeadm starts the kubelet.

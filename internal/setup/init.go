@@ -327,6 +327,9 @@ func (c *cluster) installStep(dir *directory) output.Step {
 		return output.Step{Text: followGuide + "install/k3s.md"}
 	}
 	step := output.Step{Text: "Install the binaries on each node, and then start the installer on all nodes at the same time. See " + docsURL + "quick-start.md"}
+	if dir.hasBundles {
+		step.Text = "Start the installer on all nodes at the same time. A new node needs the binaries first. See " + docsURL + "install/maintain.md"
+	}
 	for _, node := range c.Nodes {
 		host := node
 		if node == anyNode {

@@ -23,6 +23,7 @@ func TestProviderServiceAsRoot(t *testing.T) {
 	nodetest.RunScript(t, n, "init", nodetest.AdminEnv+
 		"./bao-kms-manager init workload-a --address https://"+node.Address+":8200 --ca ca.pem")
 	nodetest.RunTestdataScript(t, n, "binary-locations")
+	nodetest.RunTestdataScript(t, n, "service-damage")
 	testUnfinishedUpdates(t, n, "workload-a/control-plane.tar")
 }
 

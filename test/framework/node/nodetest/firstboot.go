@@ -25,7 +25,9 @@ func RunForeignBundle(t *testing.T) {
 		done
 		kill $!`)
 
+	// kubeadm empties etcd's directory before it stops an etcd that may still be starting.
 	h.Run(t, `kubeadm reset --force
+		rm -rf /var/lib/etcd
 		kubectl baokms install --rollback --yes
 		mv /var/lib/openbao-kms /var/lib/openbao-kms.old`)
 	c.run("ssh cp-1 sudo kubectl baokms install - < workload-a/cp-1.tar")
