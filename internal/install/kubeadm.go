@@ -225,11 +225,22 @@ func (k *kubeadm) checkCluster(ctx context.Context) error {
 		k.logOnce("Warning: the API server has --" + configFlag + ", but the ConfigMap " + kubeadmConfigMap + " does not. If a kubeadm " +
 			"patch adds the flag, remove it from that patch, or the next upgrade will make the encrypted data unreadable")
 	}
+	k.warnAboutUnfinishedJoin(ctx)
 	lacksSettings, err := mergeKubeadmConfig(config, k.settings)
 	if needsChange := lacksSettings != k.Rollback; err != nil || !needsChange || k.IgnoreOwner {
 		return err
 	}
 	return k.checkOwner(ctx)
+}
+
+// warnAboutUnfinishedJoin covers a node that joined before it had a bundle. kubeadm then gives up before
+// it labels and taints the Node.
+func (k *kubeadm) warnAboutUnfinishedJoin(ctx context.Context) {
+	objects, err := k.local.ListControlPlane(ctx)
+	if err == nil && !slices.ContainsFunc(objects.Nodes, func(n corev1.Node) bool { return n.Name == k.result.Node }) {
+		k.logOnce("Warning: " + k.result.Node + " is not marked as a control-plane node, so any pod can run next to the provider's credential. " +
+			"If 'kubeadm join' has failed, finish it with 'kubeadm join phase control-plane-join mark-control-plane --control-plane'")
+	}
 }
 
 // checkOwner refuses to change a kubeadm configuration that another tool would overwrite.

@@ -57,6 +57,9 @@ func (i *installer) installProvider(ctx context.Context) error {
 	if err := cmp.Or(i.spec.checkInstalledSocket(), i.checkProviderLocation()); err != nil {
 		return err
 	}
+	if err := i.removePlaceholders(); err != nil {
+		return err
+	}
 	archive, err := i.spec.Marshal()
 	if err != nil {
 		return err
@@ -80,6 +83,20 @@ func (i *installer) installProvider(ctx context.Context) error {
 	return i.applyChange("Save the bundle in "+stateDir, func() error {
 		return errors.Join(discardBackups(targets...), writeFile(record), removeFile(updateMarkerPath))
 	})
+}
+
+// removePlaceholders removes the empty directories that a container runtime creates in place of a
+// mounted file, if that file is missing when a container restarts.
+func (i *installer) removePlaceholders() error {
+	for _, f := range slices.Concat(i.spec.FilesWithRole(bundle.RoleSystem), i.spec.FilesWithRole(bundle.RoleProvider)) {
+		if info, err := os.Lstat(f.Target); err != nil || !info.IsDir() {
+			continue
+		}
+		if err := i.applyChange("Remove the directory "+f.Target, func() error { return removeFile(f.Target) }); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // noteRevokedKey extends the error of an update to a new TPM key. Unlike after other failures, the

@@ -15,3 +15,8 @@ func TestRepairsAsRoot(t *testing.T) {
 	t.Parallel()
 	nodetest.RunRepairs(t)
 }
+
+func TestEarlyJoinAsRoot(t *testing.T) {
+	t.Parallel()
+	nodetest.RunEarlyJoin(t)
+}

@@ -173,13 +173,17 @@ func (c *cluster) createControlPlane(settings string) {
 // join adds a host to the control plane.
 func (c *cluster) join(h *host) {
 	c.t.Helper()
-	command := c.hosts[0].Run(c.t, `
-		key=$(kubeadm certs certificate-key)
-		kubeadm init phase upload-certs --upload-certs --certificate-key $key >&2
-		kubeadm token create --print-join-command --certificate-key $key`)
-	h.Run(c.t, strings.TrimSpace(command)+ignoreHostChecks+`
+	h.Run(c.t, c.createJoinCommand()+ignoreHostChecks+`
 		ln -s admin.conf $KUBECONFIG
 		`+waitForAPIServer)
+}
+
+func (c *cluster) createJoinCommand() string {
+	c.t.Helper()
+	return strings.TrimSpace(c.hosts[0].Run(c.t, `
+		key=$(kubeadm certs certificate-key)
+		kubeadm init phase upload-certs --upload-certs --certificate-key $key >&2
+		kubeadm token create --print-join-command --certificate-key $key`))
 }
 
 // powerCycle kills all hosts and then boots them again. Only their disks survive.

@@ -70,10 +70,11 @@ func RunRepairs(t *testing.T) {
 	c.run("cp workload-a/cp-1.tar older.tar")
 	const install = "ssh cp-1 sudo kubectl baokms install --yes - < workload-a/cp-1.tar"
 
-	// A node that joins before it has a bundle is in this state.
+	// The runtime creates a directory in place of a mounted file when it restarts the API server.
 	h.Run(t, `systemctl disable --now bao-kms-provider
 		rm -r /etc/systemd/system/bao-kms-provider.service /etc/openbao-kms /etc/kubernetes/openbao-kms /var/lib/{openbao-kms,baokms-install}
-		pkill -KILL -x kube-apiserver`)
+		pkill -KILL -x kube-apiserver
+		until [ -d /etc/kubernetes/openbao-kms/cluster-workload-a ]; do sleep 0.5; done`)
 	AssertContains(t, c.run(install), installationIsComplete)
 	c.assertRestartedServersRead(canary)
 
@@ -98,6 +99,34 @@ func RunRepairs(t *testing.T) {
 	AssertContains(t, c.run(strings.Replace(install, "--yes", "--yes --allow resource-removal", 1)), installationIsComplete)
 	c.assertRestartedServersRead(canary)
 	h.waitForBytes(t, etcdDatabase, configMapCanary)
+}
+
+// RunEarlyJoin joins a host to an encrypted cluster before it has a bundle, and then follows the guide.
+func RunEarlyJoin(t *testing.T) {
+	c, _ := newClusterWithBackup(t, 1)
+	c.followQuickStart()
+	added := c.addHost(4)
+	// The kubelet waits for its own API server. Only a configuration file can shorten kubeadm's timeout.
+	added.Run(t, "set -- "+c.createJoinCommand()+`
+		cat > /home/admin/join.yaml <<-END
+		apiVersion: kubeadm.k8s.io/v1beta4
+		kind: JoinConfiguration
+		discovery: {bootstrapToken: {apiServerEndpoint: "$3", token: "$5", caCertHashes: ["$7"]}}
+		controlPlane: {certificateKey: "${10}"}
+		timeouts: {tlsBootstrap: 20s}
+		END
+		if kubeadm join --config /home/admin/join.yaml`+ignoreHostChecks+` 2> /home/admin/error; then exit 1; fi
+		grep 'TLS bootstrap' /home/admin/error
+		ln -s admin.conf $KUBECONFIG`)
+
+	AssertContains(t, c.run(c.readGuide(maintenanceGuide, "admit-node", "prepare-node")), installationIsComplete, "mark-control-plane")
+	added.Run(t, "until kubectl get node cp-4; do sleep 1; done")
+	c.runAsRoot(added, c.readGuide(maintenanceGuide, "finish-join"))
+	AssertContains(t, added.Run(t, "kubectl get node cp-4 --output jsonpath={.spec.taints}"), "node-role.kubernetes.io/control-plane")
+	if output := c.run(c.readGuide(maintenanceGuide, "verify-node")); strings.Contains(output, "Warning") {
+		t.Errorf("the installer warns about the repaired node:\n%s", output)
+	}
+	c.assertRestartedServersRead(canary)
 }
 
 // newClusterWithBackup returns a cluster without encryption, and an etcd snapshot of it.
