@@ -271,13 +271,26 @@ func (i *installer) finishRollback(ctx context.Context) error {
 	if err := i.removeProvider(ctx); err != nil {
 		return err
 	}
-	if path := i.spec.configPath; exists(path) && i.goalPath != path {
-		if err := i.applyChange("Remove "+path, func() error { return errors.Join(removeFile(path), removeFile(originalFlagsPath)) }); err != nil {
+	if i.goalPath != i.spec.configPath {
+		if err := i.removeFiles(append(i.spec.listMarkers(), i.spec.configPath, originalFlagsPath)...); err != nil {
 			return err
 		}
 	}
 	i.result.Complete = !i.isPredicting()
 	i.result.Next = "Keep the Transit key and the provider's configuration and state for as long as an etcd backup needs them."
+	return nil
+}
+
+// removeFiles removes those of the paths that exist.
+func (i *installer) removeFiles(paths ...string) error {
+	for _, path := range paths {
+		if !exists(path) {
+			continue
+		}
+		if err := i.applyChange("Remove "+path, func() error { return removeFile(path) }); err != nil {
+			return err
+		}
+	}
 	return nil
 }
 

@@ -69,8 +69,8 @@ func (i *installer) loadBundle() (err error) {
 		return err
 	}
 	// Without the old keys, a rollback must not return to their file.
-	if installed.replaced.config != nil && i.spec.replaced.config == nil && exists(originalFlagsPath) {
-		return i.applyChange("Remove "+originalFlagsPath, func() error { return removeFile(originalFlagsPath) })
+	if installed.replaced.config != nil && i.spec.replaced.config == nil {
+		return i.removeFiles(originalFlagsPath)
 	}
 	return nil
 }

@@ -9,7 +9,9 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -74,15 +76,43 @@ func (i *installer) installProvider(ctx context.Context) error {
 	if err := cmp.Or(checkRestartSpace(), readSources(files)); err != nil {
 		return i.noteRevokedKey(err, files)
 	}
-	if err := i.createUserAndDirectories(ctx, system); err != nil {
+	if err := i.createUserAndDirectories(ctx, slices.DeleteFunc(slices.Clone(system), isMarker)); err != nil {
 		return i.noteRevokedKey(err, files)
 	}
 	if err := i.configureAndStartProvider(ctx, files); err != nil {
 		return i.noteRevokedKey(errors.Join(err, i.restoreProvider(ctx, targets)), files)
 	}
+	if err := i.installMarker(); err != nil {
+		return err
+	}
 	return i.applyChange("Save the bundle in "+stateDir, func() error {
 		return errors.Join(discardBackups(targets...), writeFile(record), removeFile(updateMarkerPath))
 	})
+}
+
+func isMarker(f bundle.File) bool { return strings.HasPrefix(f.Name, bundle.MarkerPrefix) }
+
+// listMarkers returns the paths of this node's markers, including those of other clusters.
+func (s *spec) listMarkers() []string {
+	paths, _ := filepath.Glob(filepath.Join(filepath.Dir(s.configPath), bundle.MarkerPrefix+"*"))
+	return paths
+}
+
+// installMarker lets the API server of the bundle's cluster start, so it must follow the provider's checks.
+// On a new node, it also removes the marker of a cluster that the machine belonged to earlier.
+func (i *installer) installMarker() error {
+	n := slices.IndexFunc(i.spec.Files, isMarker)
+	if n < 0 {
+		return nil
+	}
+	marker := i.spec.Files[n]
+	if i.apiServer == nil && i.saved == nil {
+		others := slices.DeleteFunc(i.spec.listMarkers(), func(path string) bool { return path == marker.Target })
+		if err := i.removeFiles(others...); err != nil {
+			return err
+		}
+	}
+	return i.installFile(marker, writeFile)
 }
 
 // removePlaceholders removes the empty directories that a container runtime creates in place of a

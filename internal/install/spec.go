@@ -89,7 +89,8 @@ func (s *spec) newFacts(goal configFile, allowed []transition.Request) transitio
 func (s *spec) checkSuccessor(installed *spec, allowed []transition.Request) error {
 	if s.Instance == installed.Instance && s.Fingerprint != installed.Fingerprint {
 		return refuse("the bundle has another identity than this node's provider (cluster %s); use a bundle from that cluster's "+
-			"directory, or follow docs/migrate-key.md to move to another key", installed.Cluster)
+			"directory, or follow docs/migrate-key.md to move to another key; if the node has the wrong cluster's provider, "+
+			"see the troubleshooting section of docs/install/kubeadm.md", installed.Cluster)
 	}
 	facts := s.newFacts(s.final, allowed)
 	facts.Current = installed.final.layout()

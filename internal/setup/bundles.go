@@ -43,9 +43,8 @@ func (c *cluster) buildBundle(node string, files map[string][]byte) (*bundle.Bun
 		b.addPlatformFile(bundle.RancherFile, fmt.Sprintf(rancherPath, c.For))
 	default:
 		b.addHostFiles()
-		b.addTemplate(markerFile, bundle.File{
-			Name: markerFile + "-" + c.Name, Role: bundle.RoleSystem, Target: encryptionDir + "/" + markerFile + "-" + c.Name, Mode: 0o644,
-		})
+		marker := bundle.MarkerPrefix + c.Name
+		b.addTemplate(markerFile, bundle.File{Name: marker, Role: bundle.RoleSystem, Target: encryptionDir + "/" + marker, Mode: 0o644})
 		b.addPlatformFile(bundle.KubeadmFile, "")
 	}
 	return b.Bundle, b.err

@@ -82,7 +82,7 @@ const (
 	listenerKeyFile    = "listener-key.pem"
 	unitFile           = "bao-kms-provider.service"
 	manifestFile       = "bao-kms-provider.yaml"
-	markerFile         = "cluster" // followed by a hyphen and the cluster's name
+	markerFile         = "cluster"
 	talosAPIServerFile = "talos-apiserver.yaml"
 	talosFilesFile     = "talos-files.yaml"
 	talosPodFile       = "talos-provider.yaml"

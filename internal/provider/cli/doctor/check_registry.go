@@ -122,7 +122,8 @@ func (e *checkEnv) checkSavedRegistry(s *stateFiles) report.Check {
 	e.registry, e.interrupted = s.Registry, s.Interrupted
 	if s.Registry.Fingerprint() != e.config.Fingerprint() {
 		return newFailure(reasonOtherConfig, "the state file belongs to another configuration: the fingerprints differ",
-			"restore the configuration that created this state; compare the output of 'bao-kms-provider config' on all nodes")
+			"restore the configuration that created this state; compare the output of 'bao-kms-provider config' on all nodes; "+
+				"if you have rolled that installation back, move the state directory away instead")
 	}
 	r := s.Registry
 	if e.isStateDirReadOnly() {

@@ -28,9 +28,14 @@ func RunForeignBundle(t *testing.T) {
 	// kubeadm empties etcd's directory before it stops an etcd that may still be starting.
 	h.Run(t, `kubeadm reset --force
 		rm -rf /var/lib/etcd
-		kubectl baokms install --rollback --yes
-		mv /var/lib/openbao-kms /var/lib/openbao-kms.old`)
+		kubectl baokms install --rollback --yes`)
+	// Neither the rollback nor a refused bundle may leave a file that lets an API server start.
+	AssertContains(t, c.run("ssh cp-1 sudo kubectl baokms install - < workload-a/cp-1.tar || test $? = 4"), "move the state directory away")
+	h.Run(t, `if ls /etc/kubernetes/openbao-kms/cluster-*; then exit 1; fi
+		rm -r /var/lib/{openbao-kms,baokms-install}
+		touch /etc/kubernetes/openbao-kms/cluster-earlier`)
 	c.run("ssh cp-1 sudo kubectl baokms install - < workload-a/cp-1.tar")
+	h.Run(t, "test ! -e /etc/kubernetes/openbao-kms/cluster-earlier")
 	h.Run(t, kubeadmInit)
 	h.createSecret(t, h.name)
 	AssertEncryptedAndReadable(t, h.Node, h.name)

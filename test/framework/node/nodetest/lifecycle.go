@@ -37,6 +37,7 @@ func RunLifecycle(t *testing.T) {
 	c.assertRestartedServersRead(canary, configMapCanary)
 
 	c.runWithClient(c.rollBack)
+	c.deleteCredentials()
 	c.workstation.Run(t, "kill -KILL $(pidof bao)")
 	c.assertRestartedServersRead()
 	c.assertSettings(false)
@@ -161,27 +162,48 @@ func (c *cluster) addConfigMaps() {
 	c.runOnAllHosts(c.readGuide(maintenanceGuide, "install-bundles"), installationIsComplete)
 }
 
+// loginWithCopy logs in with the credential that copyCredential has saved.
+const loginWithCopy = "bao login -no-store -address=https://openbao.example.net:8200 -ca-cert=ca.pem -method=cert -path=cert-kms " +
+	"-client-cert=copy/client.pem -client-key=copy/client-key.pem > /dev/null"
+
+// copyCredential saves a host's working credential on the workstation, and returns a line of its private key.
+func (c *cluster) copyCredential(h *host) (keyLine string) {
+	c.run("mkdir -p copy; tar -xf workload-a/" + h.name + ".tar -C copy; " + loginWithCopy)
+	return strings.TrimSpace(c.workstation.Run(c.t, "sed -n 2p ~/work/copy/client-key.pem"))
+}
+
+func (c *cluster) assertNoCredential(h *host, keyLine string) {
+	c.t.Helper()
+	if h.hasBytes(c.t, "/etc /var/lib --exclude-dir=containerd", keyLine) || h.Run(c.t, "pidof bao-kms-provider || true") != "" {
+		c.t.Errorf("%s still has its private key or its provider", h.name)
+	}
+}
+
 // replaceLastHost replaces cp-3 with cp-4. The old credential must neither remain on cp-3 nor work.
 func (c *cluster) replaceLastHost() {
 	old := c.hosts[2]
-	c.run("mkdir revoked; tar -xf workload-a/cp-3.tar -C revoked")
-	const login = "bao login -no-store -address=https://openbao.example.net:8200 -ca-cert=ca.pem -method=cert -path=cert-kms " +
-		"-client-cert=revoked/client.pem -client-key=revoked/client-key.pem > /dev/null"
-	c.run(login)
+	keyLine := c.copyCredential(old)
 	c.runAsRoot(old, c.readGuide(maintenanceGuide, "clean-node"))
-	keyLine := strings.TrimSpace(c.workstation.Run(c.t, "sed -n 2p ~/work/revoked/client-key.pem"))
-	if old.hasBytes(c.t, "/etc /var/lib --exclude-dir=containerd", keyLine) || old.Run(c.t, "pidof bao-kms-provider || true") != "" {
-		c.t.Error("the removed host still has its private key or its provider")
-	}
+	c.assertNoCredential(old, keyLine)
 	old.Stop()
 	c.hosts = c.hosts[:2]
 	c.runAsRoot(c.hosts[0], c.readGuide(maintenanceGuide, "delete-node"))
-	c.run(c.readGuide(maintenanceGuide, "revoke-node") + "if " + login + "; then exit 1; fi")
+	c.run(c.readGuide(maintenanceGuide, "revoke-node") + "if " + loginWithCopy + "; then exit 1; fi")
 
 	added := c.addHost(4)
 	c.run(c.readGuide(maintenanceGuide, "admit-node", "prepare-node"))
 	c.join(added)
 	AssertContains(c.t, c.run(c.readGuide(maintenanceGuide, "verify-node")), installationIsComplete)
+}
+
+// deleteCredentials completes an uninstallation after the rollback.
+func (c *cluster) deleteCredentials() {
+	for _, h := range c.hosts {
+		keyLine := c.copyCredential(h)
+		c.runAsRoot(h, c.readGuide(maintenanceGuide, "delete-files"))
+		c.assertNoCredential(h, keyLine)
+	}
+	c.run(c.readGuide(maintenanceGuide, "delete-role") + "if " + loginWithCopy + "; then exit 1; fi")
 }
 
 func (c *cluster) formatRestoreCommand(h *host) string {
