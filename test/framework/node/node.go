@@ -34,8 +34,8 @@ var conf embed.FS
 // Address is the node's IP address, reachable from its processes and pods.
 const Address = "10.88.0.1"
 
-// OperationTimeout limits each script or wait on a node.
-const OperationTimeout = 10 * time.Minute
+// OperationTimeout limits each script or wait on a node. A playbook for three nodes takes over ten minutes.
+const OperationTimeout = 20 * time.Minute
 
 // T is the subset of testing.TB that a node needs. The demo also implements it.
 type T interface {
