@@ -129,7 +129,9 @@ func TestAuthMethodRecovery(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			f, invalidate, replace := start(t)
-			revoked := f.startPhase("revoked", loginFailures()...)
+			// The provider logs in every two seconds. If it is doing so now, both of its tokens are revoked,
+			// and calls that are retried with the new one return PermissionDenied.
+			revoked := f.startPhase("revoked", allow(encrypt, append(deniedCodes, codes.FailedPrecondition)...), allow(decrypt, deniedCodes...))
 			poll.UntilSuccess(t, "an unexpired token to be revoked", func() error {
 				n, err := f.openbao.RevokeLogins(t.Context())
 				if n == 0 && err == nil {
