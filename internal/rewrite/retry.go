@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"regexp"
 	"strings"
 	"time"
 
@@ -16,6 +17,8 @@ import (
 const (
 	// unavailableTimeout is how long to wait for an unavailable API server.
 	unavailableTimeout = 2 * time.Minute
+	// outageTimeout is how long to wait for a KMS provider that is unavailable while its health check passes.
+	outageTimeout = 30 * time.Second
 	// retryInterval is the time between checks for API server readiness or etcd compaction.
 	retryInterval = time.Second
 )
@@ -35,10 +38,12 @@ func (r *Rewriter) callWithRetry(ctx context.Context, call func() error) error {
 			return err
 		case isNoSpace(err):
 			return ErrNoSpaceAlarm
-		case ready && (isRejection(err) || time.Since(start) > unavailableTimeout):
+		}
+		isRejected := isRejection(err) && !r.isBriefOutage(err)
+		if ready && (isRejected || time.Since(start) > unavailableTimeout) {
 			return err
 		}
-		if err := r.waitUntilReady(ctx, isRejection(err)); err != nil {
+		if err := r.waitUntilReady(ctx, isRejected); err != nil {
 			return err
 		}
 	}
@@ -56,6 +61,26 @@ func isRejection(err error) bool {
 		return false
 	}
 	return true
+}
+
+// providerOutage matches the errors of a KMS provider that could not answer. The API server reports them
+// as a corrupt object, so only the text identifies them.
+var providerOutage = regexp.MustCompile(`DEK, error: rpc error: code = (Unavailable|DeadlineExceeded|ResourceExhausted)`)
+
+// isBriefOutage reports whether err belongs to a provider's outage that is younger than outageTimeout. All
+// workers share that time, so that a rescue during a lasting outage does not wait for each object.
+func (r *Rewriter) isBriefOutage(err error) bool {
+	if !providerOutage.MatchString(err.Error()) {
+		return false
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	now := time.Now()
+	if now.Sub(r.outageSeenAt) > outageTimeout {
+		r.outageStartedAt = now
+	}
+	r.outageSeenAt = now
+	return now.Sub(r.outageStartedAt) < outageTimeout
 }
 
 // waitUntilReady polls /readyz, which includes the KMS provider checks. Unless immediate is set, it

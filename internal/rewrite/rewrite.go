@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -81,6 +82,8 @@ type Rewriter struct {
 	written  int // the sum of Progress.Written over all resources
 	// lastWrite is the latest write since the last pause for compaction, if any.
 	lastWrite *objectRef
+	// outageStartedAt and outageSeenAt are the times of the first and last error of a provider's outage.
+	outageStartedAt, outageSeenAt time.Time
 }
 
 // New returns a Rewriter that uses the server and credentials in config.
