@@ -61,6 +61,10 @@ func (m *machine) installBundle(providerConfig []byte) {
 			m.writeFile(f.Target, f.Mode, f.Content)
 		}
 	}
+	unit := b.FilesWithRole(bundle.RoleService)[0].Target
+	enabled := m.hostPath(filepath.Join(filepath.Dir(unit), "multi-user.target.wants"))
+	must.Succeed(t, os.MkdirAll(enabled, 0o750))
+	must.Succeed(t, os.Symlink(unit, filepath.Join(enabled, filepath.Base(unit))))
 	archive, err := b.Marshal()
 	must.Succeed(t, err)
 	m.writeFile(bundle.SavedPath, 0o600, archive)
