@@ -34,16 +34,18 @@ func TestJWTExpires(t *testing.T) {
 	written := f.startPhase("about to expire")
 	expiry := time.Now().Add(6 * time.Second).Truncate(time.Second)
 	must.Succeed(f.t, f.openbao.WriteJWT(f.provider.Files.JWT, map[string]any{"exp": expiry.Unix()}))
-	// The margin lets an in-flight login finish. The last token remains valid for over a second.
-	f.runLoadFor(time.Until(expiry) + 300*time.Millisecond)
-	if s := f.requestsSince(written); s.logins < 2 {
-		t.Errorf("got %d logins shortly before the JWT expired, want at least 2", s.logins)
-	}
+	// The last token remains valid for over a second after the JWT has expired.
+	f.runLoadFor(time.Until(expiry))
 	expired := f.startPhase("expired", loginFailures()...)
 	f.waitForCode(expired.start, encrypt, codes.Unauthenticated, codes.FailedPrecondition)
 	f.waitForCode(expired.start, decrypt, codes.Unauthenticated)
+	// Calls fail only after the last login that started in time has ended, so count from here.
+	failing := f.startPhase("without a token", loginFailures()...)
+	if logins := failing.audited.minus(written.audited).logins; logins < 2 {
+		t.Errorf("got %d logins shortly before the JWT expired, want at least 2", logins)
+	}
 	f.runLoadFor(4 * time.Second)
-	f.assertAtMost("logins with an expired JWT", f.requestsSince(expired).logins, 0)
+	f.assertAtMost("logins with an expired JWT", f.requestsSince(failing).logins, 0)
 
 	replaced := f.startPhase("replaced", loginFailures()...)
 	must.Succeed(f.t, f.openbao.WriteJWT(f.provider.Files.JWT, nil))

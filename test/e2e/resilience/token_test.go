@@ -82,8 +82,9 @@ func TestShortLivedTokens(t *testing.T) {
 			if ttl, limit := f.metrics()["openbao_kms_token_ttl_seconds"], 6.0; ttl <= 0 || ttl > limit {
 				t.Errorf("token TTL = %vs, want a value in (0, %v]", ttl, limit)
 			}
-			if role := s.renewals > s.logins; role != c.renews {
-				t.Errorf("got %d renewals and %d logins; more renewals than logins = %v, want %v", s.renewals, s.logins, role, c.renews)
+			// The count can end between a denied renewal and the login that follows it.
+			if renews := s.renewals > s.logins+1; renews != c.renews {
+				t.Errorf("got %d renewals and %d logins; tokens were renewed = %v, want %v", s.renewals, s.logins, renews, c.renews)
 			}
 			f.stopAndVerify()
 		})
