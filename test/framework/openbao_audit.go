@@ -26,6 +26,9 @@ type AuditEntry struct {
 	Error string
 }
 
+// auditEntryStart begins every entry of an audit file.
+const auditEntryStart = `{"time":"`
+
 // auditLog reads an audit file incrementally. All servers of a cluster write to the same file.
 type auditLog struct {
 	file string
@@ -104,6 +107,9 @@ func (l *auditLog) readNewEntries() error {
 				Operation string `json:"operation"`
 				Path      string `json:"path"`
 			} `json:"request"`
+		}
+		if !json.Valid(line) { // A killed server can leave part of an entry, to which another server appends.
+			line = line[max(0, bytes.LastIndex(line, []byte(auditEntryStart))):]
 		}
 		if err := json.Unmarshal(line, &entry); err != nil {
 			return fmt.Errorf("decoding a line of the audit log: %w", err)

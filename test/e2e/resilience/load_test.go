@@ -107,10 +107,10 @@ func startLoad(t *testing.T, p *framework.Provider, deadlines []time.Duration, p
 	l.cancel = cancel
 	t.Cleanup(l.stop)
 	var ready sync.WaitGroup
+	ready.Add(callerCount)
 	for i := range callerCount {
 		c := &caller{load: l, id: i, deadline: deadlines[i%len(deadlines)]}
-		ready.Add(1)
-		l.running.Go(func() { c.run(ctx, ready.Done) })
+		l.running.Go(func() { c.run(ctx, &ready) })
 	}
 	l.running.Go(func() { l.pollStatus(ctx) })
 	ready.Wait()
@@ -134,9 +134,10 @@ type caller struct {
 }
 
 // run sends calls until ctx is canceled. Cancellation does not interrupt an in-flight call.
-func (c *caller) run(ctx context.Context, ready func()) {
+func (c *caller) run(ctx context.Context, ready *sync.WaitGroup) {
 	c.warmUp()
-	ready()
+	ready.Done()
+	ready.Wait() // The failed attempts of other callers can open the circuit breaker.
 	if c.encrypted == nil {
 		c.load.t.Errorf("caller %d: the initial Encrypt never succeeded", c.id)
 		return
