@@ -132,12 +132,12 @@ func (m *machine) readFlags() (flags []string) {
 	return flags
 }
 
-func (m *machine) writeManifest() {
+func (m *machine) writePod(path string, pod *corev1.Pod) {
 	t := m.cluster.t
 	t.Helper()
-	manifest, err := yaml.Marshal(m.describePod())
+	manifest, err := yaml.Marshal(pod)
 	must.Succeed(t, err)
-	m.writeFile(manifestPath, 0o600, manifest)
+	m.writeFile(path, 0o600, manifest)
 }
 
 // registerMembers creates the missing objects that kubeadm and the kubelets maintain: kubeadm's

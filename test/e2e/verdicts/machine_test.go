@@ -128,18 +128,25 @@ func (m *machine) startAPIServer(order providerOrder) {
 	if m.order = order; len(order) > 0 {
 		m.writeFile(encryptionConfigPath, 0o640, order.marshal(c.t))
 	}
+	m.launchAPIServer(m.encryptionFlags()...)
+}
+
+// launchAPIServer starts or restarts the API server with the given flags, and writes its manifest.
+func (m *machine) launchAPIServer(flags ...string) {
+	c := m.cluster
+	c.t.Helper()
 	if server := m.node.APIServer; server != nil {
-		server.AddFlags(m.encryptionFlags()...)
+		server.AddFlags(flags...)
 		must.Succeed(c.t, server.Restart(c.t.Context()))
 	} else {
 		m.node.APIServer = testenv.APIServer(c.t, framework.APIServerOptions{
 			Etcd: c.Etcd, CA: c.CA, Launcher: m.launcher, StartupPath: "/livez",
-			Flags: append(m.encryptionFlags(), "--shutdown-watch-termination-grace-period=1s"),
+			Flags: append(flags, "--shutdown-watch-termination-grace-period=1s"),
 		})
 		m.kubectl = testenv.Kubectl(c.t, m.node.APIServer, framework.User{})
 		must.Succeed(c.t, m.node.APIServer.WriteKubeconfig(m.hostPath(adminKubeconfigPath), framework.User{}))
 	}
-	m.writeManifest()
+	m.writePod(manifestPath, m.describePod())
 }
 
 // apiServerAddress returns the host:port of the API server.
