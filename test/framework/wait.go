@@ -9,9 +9,9 @@ import (
 )
 
 const (
-	// startTimeout limits a server's startup. Under full test load, a startup can take ten times
-	// its usual 3 seconds.
-	startTimeout = 90 * time.Second
+	// startTimeout limits a server's startup. Next to several test nodes, an API server has needed more
+	// than 90 seconds instead of its usual 3.
+	startTimeout = 3 * time.Minute
 	pollInterval = 25 * time.Millisecond
 )
 
