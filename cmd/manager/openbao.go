@@ -53,7 +53,7 @@ The exit code is 5 if the controller cannot start or loses its Lease.`,
 		run := func() error { return openbaocluster.Run(cmd.Context(), config, options) }
 		return runAndLog(o.Logger, "manager", run, "namespaces", options.Namespaces)
 	}
-	cli.AddGroup(cmd, "Job and Sidecar", a.reloadCommand(), a.snapshotCommand(), a.checkBackupsCommand(),
+	cli.AddGroup(cmd, "Job and Sidecar", a.reloadCommand(), a.snapshotCommand(), a.verifyBackupCommand(), a.checkBackupsCommand(),
 		a.restoreCommand(), a.prepareDrillCommand(), a.drillCommand())
 	return cmd
 }

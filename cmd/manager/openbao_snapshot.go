@@ -24,9 +24,9 @@ func (a *app) snapshotCommand() *cobra.Command {
 		Use:   "snapshot",
 		Short: "Save an OpenBao Raft snapshot to a directory or bucket",
 		Long: `snapshot downloads a Raft snapshot from the OpenBao leader, saves it and reads
-it back. It then verifies the earlier snapshots of the same cluster and owner,
-and deletes the expired ones. The controller runs this command in Jobs (see
-spec.snapshots).
+it back. It reports Transit key versions that only earlier snapshots have. It
+then verifies the earlier snapshots of the same cluster and owner, and deletes
+the expired ones. The controller runs this command in Jobs (see spec.snapshots).
 
 It prints the outcome as JSON. The exit code is 0 if the snapshot was saved,
 even if the output reports an error about earlier snapshots.`,
@@ -40,6 +40,8 @@ even if the output reports an error about earlier snapshots.`,
 	addOpenBaoFlags(cmd, &o.Server, render.RoleSnapshot)
 	flags.StringVar(&o.Owner, "owner", "", "`ID` of the snapshot's owner; snapshots of other owners are never deleted")
 	flags.StringArrayVar(&o.KeyPaths, "transit-key-path", nil, "API `path` of a Transit key whose versions are recorded; can be repeated")
+	flags.StringArrayVar(&o.AcceptedLosses, "accept-key-loss", nil,
+		"API `path` of a Transit key whose lost versions are not needed; can be repeated")
 	flags.IntVar(&o.Keep, "keep", 28, "number of recent snapshots to retain")
 	flags.DurationVar(&o.MinAge, "min-age", 7*24*time.Hour, "how long to retain every snapshot, regardless of --keep")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -49,6 +51,29 @@ even if the output reports an error about earlier snapshots.`,
 		ctx := logr.NewContextWithSlogLogger(cmd.Context(), logs.setUpLogger(os.Stderr))
 		return a.runStoreJob(storeOptions, func(store snapshot.Store) (snapshot.Result, error) {
 			return snapshot.Take(ctx, store, o)
+		})
+	}
+	return cmd
+}
+
+// verifyBackupCommand returns the command of the Job that looks for the last snapshot.
+func (a *app) verifyBackupCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "verify-backup NAME",
+		Short: "Check that a backup is in its store and intact",
+		Long: `verify-backup reads a snapshot from a directory or bucket and compares it with
+its manifest. NAME is CLUSTERID/TIMESTAMP.snap. The command changes nothing. The
+controller runs it in a Job every hour.
+
+It prints the outcome as JSON.`,
+		Example: `  bao-kms-manager openbao verify-backup --store-dir /snapshots \
+    0b0e7c52-6f1d-4a39-9c57-3d2a8e41f6b0/20261224T060000.000Z.snap`,
+		Args: cobra.ExactArgs(1),
+	}
+	storeOptions := addStoreFlags(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		return a.runStoreJob(storeOptions, func(store snapshot.Store) (snapshot.Result, error) {
+			return snapshot.Verify(cmd.Context(), store, args[0])
 		})
 	}
 	return cmd

@@ -30,6 +30,8 @@ func startServer(t *testing.T, sealKeys ...string) server {
 	must.Succeed(t, bao.WriteJWT(token, nil))
 	must.Succeed(t, bao.WritePolicy(t.Context(), framework.PolicyName, `
 		path "sys/storage/raft/snapshot" { capabilities = ["read", "update"] }
+		path "sys/mounts" { capabilities = ["read"] }
+		path "transit-kms/keys" { capabilities = ["list"] }
 		path "+/keys/+" { capabilities = ["read"] }`))
 	return server{bao, []string{
 		"--address", bao.Address(), "--tls-server-name", bao.ServerName(), "--ca", bao.CAFile(), "--token-file", token,

@@ -128,6 +128,13 @@ func TestS3Store(t *testing.T) {
 	testStore(t, startSeaweedFS(t).newStore)
 }
 
+// The command waits a minute for the endpoint.
+func TestUnreachableS3IsReported(t *testing.T) {
+	t.Parallel()
+	s := store{flags: []string{"--s3-endpoint=https://" + testenv.Address(t), "--s3-bucket", bucket}, env: credentialsEnv}
+	s.expectError(t, snapshot.ErrStoreUnavailable, "check-backups")
+}
+
 func TestS3FailuresPruneNothing(t *testing.T) {
 	t.Parallel()
 	s3, bao := startSeaweedFS(t), startServer(t)
@@ -135,7 +142,6 @@ func TestS3FailuresPruneNothing(t *testing.T) {
 	first, second := s.expectSuccess(t, bao.snapshotArgs()...), s.expectSuccess(t, bao.snapshotArgs("--keep=2")...)
 
 	for name, flag := range map[string]string{
-		"unreachable endpoint":  "--s3-endpoint=https://" + testenv.Address(t),
 		"missing bucket":        "--s3-bucket=misspelled",
 		"untrusted certificate": "--s3-ca=",
 	} {

@@ -75,6 +75,15 @@ func testStore(t *testing.T, newStore func(*testing.T) store) {
 		args := append([]string{"snapshot", "--keep=1"}, bao.flags...)
 		s.expectSnapshots(t, s.expectSuccess(t, args...), s.expectSuccess(t, args...))
 	})
+	t.Run("a future-dated file changes the age of no backup", func(t *testing.T) {
+		s := newStore(t)
+		first, foreign := s.expectSuccess(t, bao.snapshotArgs()...), s.expectSuccess(t, other.snapshotArgs()...)
+		future := snapshot.Report{Result: snapshot.Result{File: path.Dir(foreign.File) + "/29990101T000000.000Z.snap"}}
+		s.writeFile(t, future.File, "stale")
+		s.writeFile(t, future.File+".json", "{}")
+		s.expectSnapshots(t, first, foreign, future, s.expectSuccess(t, bao.snapshotArgs("--min-age=1h")...))
+		s.expectSnapshots(t, foreign, future, s.expectSuccess(t, bao.snapshotArgs()...))
+	})
 	t.Run("the last backup of a deleted key is retained", func(t *testing.T) {
 		s, args := newStore(t), bao.snapshotArgs("--transit-key-path", bao.Mount()+"/keys/deleted", "--transit-key-path=unmounted/keys/a")
 		must.Succeed(t, bao.CreateKey(t.Context(), "deleted", nil))
@@ -93,14 +102,24 @@ func testStore(t *testing.T, newStore func(*testing.T) store) {
 		s.expectSnapshots(t, first, second)
 	})
 	for name, suffix := range map[string]string{"snapshot": "", "manifest": ".json"} {
-		t.Run("a corrupt "+name+" is reported and prunes nothing", func(t *testing.T) {
+		t.Run("a corrupt "+name+" is reported and kept, but blocks nothing later", func(t *testing.T) {
 			s := newStore(t)
-			intact, corrupt := s.expectSuccess(t, bao.snapshotArgs()...), s.expectSuccess(t, bao.snapshotArgs("--keep=2")...)
+			s.expectSuccess(t, bao.snapshotArgs()...)
+			corrupt := s.expectSuccess(t, bao.snapshotArgs("--keep=2")...)
+			s.expectSuccess(t, "verify-backup", corrupt.File)
 			s.writeFile(t, corrupt.File+suffix, strings.Repeat("x", int(corrupt.Size)))
+			s.expectError(t, snapshot.ErrCorrupt, "verify-backup", corrupt.File)
 			s.expectError(t, snapshot.ErrCorrupt, "check-backups", "--openbao-cluster-id", path.Dir(corrupt.File))
-			s.expectSnapshots(t, intact, corrupt, s.expectError(t, snapshot.ErrCorrupt, bao.snapshotArgs()...))
+			s.expectSnapshots(t, corrupt, s.expectError(t, snapshot.ErrCorrupt, bao.snapshotArgs()...))
+			s.expectSuccess(t, "check-backups", "--openbao-cluster-id", path.Dir(corrupt.File))
 		})
 	}
+	t.Run("a deleted backup is not verified", func(t *testing.T) {
+		s := newStore(t)
+		pruned := s.expectSuccess(t, bao.snapshotArgs()...)
+		s.expectSuccess(t, bao.snapshotArgs()...)
+		s.expectError(t, snapshot.ErrNotFound, "verify-backup", pruned.File)
+	})
 	t.Run("a restore rejects an older version and a different seal", func(t *testing.T) {
 		s := newStore(t)
 		clusterID := "--openbao-cluster-id=" + path.Dir(s.expectSuccess(t, bao.snapshotArgs()...).File)

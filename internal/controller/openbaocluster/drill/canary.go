@@ -9,13 +9,13 @@ import (
 	"github.com/openbao/openbao/api/v2"
 
 	"github.com/baokms/baokms/internal/baoclient"
-
 	"github.com/baokms/baokms/internal/controller/openbaocluster/render"
+	"github.com/baokms/baokms/internal/controller/openbaocluster/snapshot"
 )
 
 const (
 	// canaryName names the canary's Transit mount and key, and its auth mount, role and policy.
-	canaryName  = "baokms-canary"
+	canaryName  = snapshot.CanaryMount
 	encryptPath = canaryName + "/encrypt/" + canaryName
 	decryptPath = canaryName + "/decrypt/" + canaryName
 	// clientIP is the only address that may log in to decrypt the canary. It differs from the

@@ -29,7 +29,7 @@ var (
 )
 
 // Prepare downloads and verifies a cluster's newest backup, and writes a sanitized copy to dir. It
-// ignores the backups of other owners.
+// selects no backup of another owner, and rejects one that lacks a key version of an earlier backup.
 func Prepare(ctx context.Context, store snapshot.Store, clusterID, owner, dir string) (snapshot.Result, error) {
 	backup, err := snapshot.FindNewestOwned(ctx, store, clusterID, owner)
 	if err != nil {
@@ -41,7 +41,11 @@ func Prepare(ctx context.Context, store snapshot.Store, clusterID, owner, dir st
 	}
 	defer os.Remove(archive.Name())
 	defer archive.Close()
-	if _, err := snapshot.Download(ctx, store, backup, archive); err != nil {
+	manifest, err := snapshot.Download(ctx, store, backup, archive)
+	if err != nil {
+		return snapshot.Result{}, err
+	}
+	if err := snapshot.CheckKeyVersions(ctx, store, backup, manifest); err != nil {
 		return snapshot.Result{}, err
 	}
 	result := snapshot.Result{File: backup.Name(), Time: backup.Time}

@@ -40,6 +40,8 @@ type Manifest struct {
 	// Owner is the UID of the OpenBaoCluster that took the snapshot. Unlike the cluster ID, it
 	// differs between a cluster and its restored copy.
 	Owner string `json:"owner"`
+	// Time is when the snapshot started. The backup's name can be later; see nextBackupTime.
+	Time time.Time `json:"time,omitzero"`
 	// Version is the OpenBao version.
 	Version string `json:"version"`
 	// SHA256 is the hexadecimal digest of the snapshot file.
@@ -48,13 +50,24 @@ type Manifest struct {
 	SealKeyID string `json:"sealKeyID,omitempty"`
 	// AdditionalSealKeyID identifies a second key that a snapshot from the middle of a rotation needs.
 	AdditionalSealKeyID string `json:"additionalSealKeyID,omitempty"`
-	// KeyVersions lists the Transit key versions that existed when the snapshot started.
+	// KeyVersions lists the Transit key versions that existed when the snapshot started, with those of
+	// each key in ascending order.
 	KeyVersions []KeyVersion `json:"keyVersions,omitempty"`
+	// MissingKeys lists the paths of the expected keys that did not exist. A key that is in neither list
+	// could not be read.
+	MissingKeys []string `json:"missingKeys,omitempty"`
+	// AcceptedLosses lists the versions in earlier backups that the cluster no longer needs.
+	AcceptedLosses []KeyVersion `json:"acceptedLosses,omitempty"`
 }
 
-// List returns the backups of all clusters, oldest first. It ignores unrelated files.
+// List returns the backups of all clusters, oldest first. It ignores unrelated files, and waits up to a
+// minute for the store to accept connections.
 func List(ctx context.Context, store Store) ([]Backup, error) {
-	names, err := store.List(ctx)
+	var names []string
+	err := retryFirstRequest(ctx, func() (err error) {
+		names, err = store.List(ctx)
+		return err
+	})
 	if err != nil {
 		return nil, fmt.Errorf("listing backups: %w", err)
 	}
@@ -118,6 +131,30 @@ func Download(ctx context.Context, store Store, backup Backup, file *os.File) (M
 	}
 	_, err = file.Seek(0, io.SeekStart)
 	return manifest, err
+}
+
+// Verify checks that the store holds an intact backup with the given name, and its manifest. The error
+// wraps ErrNotFound or ErrCorrupt if it does not.
+func Verify(ctx context.Context, store Store, name string) (Result, error) {
+	backups, err := List(ctx, store)
+	if err != nil {
+		return Result{}, err
+	}
+	i := slices.IndexFunc(backups, func(b Backup) bool { return b.Name() == name })
+	if i < 0 {
+		return Result{}, fmt.Errorf("%w: %s", ErrNotFound, name)
+	}
+	manifest, err := readManifest(ctx, store, backups[i])
+	if err != nil {
+		return Result{}, err
+	}
+	if manifest.SHA256 == "" {
+		return Result{}, fmt.Errorf("%w: %s", ErrNotFound, backups[i].manifestName())
+	}
+	if err := copyVerified(ctx, store, backups[i], manifest, io.Discard); err != nil {
+		return Result{}, err
+	}
+	return Result{File: name}, nil
 }
 
 // readManifest returns an empty manifest if the backup has none.

@@ -54,24 +54,6 @@ func TestSelectBackup(t *testing.T) {
 	}
 }
 
-func TestFindLostVersion(t *testing.T) {
-	v1, v2 := KeyVersion{"a", 1, "10"}, KeyVersion{"a", 2, "20"}
-	for name, c := range map[string]struct {
-		selected []KeyVersion
-		want     bool
-	}{
-		"rotated since":         {[]KeyVersion{v1, v2, {"a", 3, "30"}}, false},
-		"retired version":       {[]KeyVersion{v2}, false},
-		"removed key":           {[]KeyVersion{{"b", 1, "10"}}, false},
-		"stale copy":            {[]KeyVersion{v1}, true},
-		"rotated independently": {[]KeyVersion{v1, {"a", 2, "30"}}, true},
-	} {
-		if _, got := findLostVersion([]KeyVersion{v1, v2}, c.selected); got != c.want {
-			t.Errorf("%s: found a lost version = %t, want %t", name, got, c.want)
-		}
-	}
-}
-
 // faultyStore writes content instead of a snapshot's data.
 type faultyStore struct {
 	Store
@@ -127,7 +109,8 @@ func TestLargestReportFitsInTerminationMessage(t *testing.T) {
 		File:            Backup{ClusterID: clusterA}.Name(),
 		Size:            1 << 40,
 		Time:            time.Now(),
-		KeyDigests:      slices.Repeat([]string{KeyVersion{}.Digest()}, 200),
+		KeyDigests:      slices.Repeat([]string{KeyVersion{}.Digest()}, MaxTrackedKeys),
+		KeyLoss:         &KeyLoss{Path: KeyPath(strings.Repeat("m", 255), strings.Repeat("k", 255)), File: Backup{ClusterID: clusterA}.Name()},
 		OtherClusterIDs: slices.Repeat([]string{clusterB}, maxOtherClusterIDs),
 	}, fmt.Errorf("%w: %s", ErrStoreAccessDenied, strings.Repeat(`"text" `, 1000))))
 	if err != nil || len(message) > 4096 {

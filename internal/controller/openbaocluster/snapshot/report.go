@@ -32,7 +32,7 @@ var errorCodes = []struct {
 	{"NotFound", ErrNotFound},
 }
 
-// These limits keep a Report for 200 keys within the 4096 bytes of a termination message, and
+// These limits keep a Report for MaxTrackedKeys keys within the 4096 bytes of a termination message, and
 // leave room for a remedy in the 1024 bytes of an Event.
 const (
 	maxErrorBytes      = 500
@@ -50,8 +50,10 @@ type Result struct {
 	SealKeyID string `json:"sealKeyID,omitempty"`
 	// AdditionalSealKeyID identifies a second key that a snapshot from the middle of a rotation needs.
 	AdditionalSealKeyID string `json:"additionalSealKeyID,omitempty"`
-	// KeyDigests contains the Digest of the latest version of each key in the snapshot.
+	// KeyDigests contains the Digest of the latest version of up to MaxTrackedKeys keys in the snapshot.
 	KeyDigests []string `json:"keyDigests,omitempty"`
+	// KeyLoss is nil if the snapshot has every key version that is expected from the earlier backups.
+	KeyLoss *KeyLoss `json:"keyLoss,omitempty"`
 	// OtherClusterIDs lists other clusters with backups in the store, most recent first.
 	OtherClusterIDs []string `json:"otherClusterIDs,omitempty"`
 }

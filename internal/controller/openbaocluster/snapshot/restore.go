@@ -2,7 +2,6 @@ package snapshot
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -70,7 +69,7 @@ func (s Selection) download(ctx context.Context, store Store, file *os.File) (Re
 		return Result{}, err
 	}
 	if s.Snapshot == "" {
-		if err := checkDivergence(ctx, store, backups, verifiedBackup{backup, manifest}); err != nil {
+		if err := CheckKeyVersions(ctx, store, backup, manifest); err != nil {
 			return Result{}, err
 		}
 	}
@@ -96,44 +95,6 @@ func (s Selection) checkCompatibility(backup Backup, manifest Manifest) error {
 	return nil
 }
 
-// checkDivergence compares the selected backup with the last one of each other owner. A restored copy,
-// such as a rehearsal, writes to the folder of its source, so the newest backup can have stale keys.
-func checkDivergence(ctx context.Context, store Store, backups []Backup, selected verifiedBackup) error {
-	compared := map[string]bool{selected.Owner: true}
-	for _, backup := range slices.Backward(backups) {
-		if backup.ClusterID != selected.ClusterID {
-			continue
-		}
-		manifest, err := readManifest(ctx, store, backup)
-		switch {
-		case errors.Is(err, ErrCorrupt): // Damage to another backup must not prevent a restore.
-			continue
-		case err != nil:
-			return err
-		case compared[manifest.Owner]:
-			continue
-		}
-		compared[manifest.Owner] = true
-		if lost, found := findLostVersion(manifest.KeyVersions, selected.KeyVersions); found {
-			return fmt.Errorf("%w: %s lacks version %d of %s, which another OpenBaoCluster saved in %s",
-				ErrDiverged, selected.Name(), lost.Version, lost.Path, backup.Name())
-		}
-	}
-	return nil
-}
-
-// findLostVersion returns a version that is in other but not in selected. It ignores versions below the
-// oldest selected one, which were retired, and absent keys, which the controller reports.
-func findLostVersion(other, selected []KeyVersion) (KeyVersion, bool) {
-	for _, candidate := range other {
-		isExpected := slices.ContainsFunc(selected, func(v KeyVersion) bool { return v.Path == candidate.Path && v.Version <= candidate.Version })
-		if isExpected && !slices.Contains(selected, candidate) {
-			return candidate, true
-		}
-	}
-	return KeyVersion{}, false
-}
-
 // Check validates a selection and verifies the selected backup, if any. It changes nothing.
 func Check(ctx context.Context, store Store, s Selection) (Result, error) {
 	file, err := createScratchFile()
@@ -157,7 +118,7 @@ func Restore(ctx context.Context, store Store, s Selection, server Server) (Resu
 	if err != nil {
 		return Result{}, err
 	}
-	leader, health, err := server.newLeaderClient(ctx)
+	leader, health, err := server.waitForLeader(ctx)
 	if err != nil {
 		return Result{}, err
 	}

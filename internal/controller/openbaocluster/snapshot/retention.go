@@ -1,6 +1,7 @@
 package snapshot
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -24,12 +25,16 @@ type verifiedBackup struct {
 	Manifest
 }
 
+// startTime prefers the time in the manifest, because one future-dated file moves all later names into
+// the future.
+func (b verifiedBackup) startTime() time.Time { return cmp.Or(b.Manifest.Time, b.Backup.Time) }
+
 // selectExpired returns the backups to delete. The input is ordered oldest first.
 func (r Retention) selectExpired(backups []verifiedBackup, now time.Time) []Backup {
 	var expired []Backup
 	retained := map[KeyVersion]bool{}
 	for i, backup := range slices.Backward(backups) {
-		isRecent := len(backups)-i <= r.Keep || now.Sub(backup.Time) <= r.MinAge
+		isRecent := len(backups)-i <= r.Keep || now.Sub(backup.startTime()) <= r.MinAge
 		isLastCopy := slices.ContainsFunc(backup.KeyVersions, func(v KeyVersion) bool { return !retained[v] })
 		if !isRecent && !isLastCopy {
 			expired = append(expired, backup.Backup)
@@ -42,33 +47,37 @@ func (r Retention) selectExpired(backups []verifiedBackup, now time.Time) []Back
 	return expired
 }
 
-// prune verifies the earlier backups with the cluster ID and owner of latest, then deletes the
-// expired ones. It deletes nothing if any of them is unreadable or corrupt.
+// prune verifies the earlier backups with the cluster ID and owner of latest, then deletes the expired
+// ones. A backup that is unreadable or corrupt is neither deleted nor counted as a copy. prune returns
+// the first such problem after it has processed the others.
 func (r Retention) prune(ctx context.Context, store Store, earlier []Backup, latest verifiedBackup) error {
 	var owned []verifiedBackup
+	var problem error
 	for _, backup := range earlier {
 		if backup.ClusterID != latest.ClusterID {
 			continue
 		}
 		manifest, err := readManifest(ctx, store, backup)
-		if err != nil {
-			return err
-		}
-		if manifest.SHA256 == "" || manifest.Owner != latest.Owner {
+		if err == nil && (manifest.SHA256 == "" || manifest.Owner != latest.Owner) {
 			continue
 		}
-		switch err := copyVerified(ctx, store, backup, manifest, io.Discard); {
+		if err == nil {
+			err = copyVerified(ctx, store, backup, manifest, io.Discard)
+		}
+		switch {
 		case err == nil:
 			owned = append(owned, verifiedBackup{backup, manifest})
-		case !errors.Is(err, fs.ErrNotExist): // A concurrent Job may have deleted the backup.
+		case isConnectionError(err):
 			return err
+		case !errors.Is(err, fs.ErrNotExist): // A concurrent Job may have deleted the backup.
+			problem = cmp.Or(problem, err)
 		}
 	}
-	for _, backup := range r.selectExpired(append(owned, latest), latest.Time) {
+	for _, backup := range r.selectExpired(append(owned, latest), latest.startTime()) {
 		if err := deleteBackup(ctx, store, backup); err != nil {
 			return err
 		}
 		logr.FromContextOrDiscard(ctx).Info("Deleted expired snapshot", "file", backup.Name())
 	}
-	return nil
+	return problem
 }

@@ -20,7 +20,7 @@ import (
 	"golang.org/x/crypto/x509roots/fallback/bundle"
 )
 
-// These limits make an unreachable endpoint fail within a minute. Kubernetes retries the Job.
+// These limits make a request to an unreachable endpoint fail within a minute.
 const (
 	s3DialTimeout = 10 * time.Second
 	s3Attempts    = 3

@@ -23,6 +23,15 @@ type Server struct {
 	TokenFile, Mount, Role string
 }
 
+// waitForLeader is like newLeaderClient, but waits up to a minute for a connection and a leader.
+func (s Server) waitForLeader(ctx context.Context) (leader *api.Client, health *api.HealthResponse, err error) {
+	err = retryFirstRequest(ctx, func() (err error) {
+		leader, health, err = s.newLeaderClient(ctx)
+		return err
+	})
+	return leader, health, err
+}
+
 // newLeaderClient returns an authenticated client for the leader, and the leader's health. A
 // standby's data may be stale, and it redirects snapshot requests. If the leader changes after the
 // lookup, such a request fails with baoclient.ErrRedirect and the Job is retried.
@@ -36,11 +45,14 @@ func (s Server) newLeaderClient(ctx context.Context) (*api.Client, *api.HealthRe
 		return nil, nil, err
 	}
 	response, err := node.Sys().LeaderWithContext(ctx)
+	if _, isResponse := errors.AsType[*api.ResponseError](err); isResponse { // The node is sealed or starting.
+		return nil, nil, fmt.Errorf("%w: %w", errNoLeader, err)
+	}
 	if err != nil {
 		return nil, nil, fmt.Errorf("looking up the leader: %w", err)
 	}
 	if response.LeaderAddress == "" {
-		return nil, nil, errors.New("the cluster has no leader")
+		return nil, nil, errNoLeader
 	}
 	if node, err = s.newClient(response.LeaderAddress); err != nil {
 		return nil, nil, err

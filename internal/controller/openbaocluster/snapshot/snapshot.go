@@ -23,8 +23,11 @@ type Options struct {
 	Retention
 	// Owner is recorded in the manifest. Only snapshots with the same owner are deleted.
 	Owner string
-	// KeyPaths lists the Transit keys whose versions are recorded, as MOUNTPATH/keys/KEYNAME.
+	// KeyPaths lists the Transit keys whose versions are recorded even if they cannot be listed, as
+	// MOUNTPATH/keys/KEYNAME.
 	KeyPaths []string
+	// AcceptedLosses lists the paths of the keys whose currently lost versions are no longer needed.
+	AcceptedLosses []string
 }
 
 // Take saves a snapshot of the leader and deletes expired snapshots. If only the latter fails, it
@@ -34,14 +37,20 @@ func Take(ctx context.Context, store Store, o Options) (Result, error) {
 	if err != nil {
 		return Result{}, err
 	}
-	leader, health, err := o.newLeaderClient(ctx)
+	leader, health, err := o.waitForLeader(ctx)
 	if err != nil {
 		return Result{}, err
 	}
-	// Read the keys first, so that the snapshot contains every recorded version.
-	versions, digests := readKeys(ctx, leader, o.KeyPaths)
+	expected, err := readCatalog(ctx, store, earlier, health.ClusterID)
+	if err != nil {
+		return Result{}, err
+	}
 	now := time.Now().UTC().Truncate(time.Millisecond)
 	backup := Backup{ClusterID: health.ClusterID, Time: nextBackupTime(earlier, now)}
+	manifest := Manifest{Owner: o.Owner, Time: now, Version: health.Version}
+	// Read the keys first, so that the snapshot contains every recorded version.
+	digests := recordKeys(ctx, leader, o.KeyPaths, expected.listPaths(), &manifest)
+	manifest.AcceptedLosses = expected.acceptLosses(manifest, o.AcceptedLosses)
 
 	file, err := createScratchFile()
 	if err != nil {
@@ -59,7 +68,7 @@ func Take(ctx context.Context, store Store, o Options) (Result, error) {
 	if err != nil {
 		return Result{}, err
 	}
-	manifest := Manifest{Owner: o.Owner, Version: health.Version, SHA256: fmt.Sprintf("%x", hash.Sum(nil)), KeyVersions: versions}
+	manifest.SHA256 = fmt.Sprintf("%x", hash.Sum(nil))
 	manifest.SealKeyID, manifest.AdditionalSealKeyID, err = readSealKeyIDs(file)
 	if err != nil { // An unknown format must not prevent a backup.
 		logr.FromContextOrDiscard(ctx).Error(err, "Cannot record the seal key ID")
@@ -75,6 +84,7 @@ func Take(ctx context.Context, store Store, o Options) (Result, error) {
 		SealKeyID:           manifest.SealKeyID,
 		AdditionalSealKeyID: manifest.AdditionalSealKeyID,
 		KeyDigests:          digests,
+		KeyLoss:             expected.describeLoss(manifest),
 		OtherClusterIDs:     listOtherClusterIDs(earlier, backup.ClusterID),
 	}
 	return result, o.prune(ctx, store, earlier, verifiedBackup{backup, manifest})
@@ -90,20 +100,29 @@ func nextBackupTime(earlier []Backup, now time.Time) time.Time {
 	return earlier[len(earlier)-1].Time.Add(time.Millisecond + offset)
 }
 
-// readKeys returns all versions of the keys and the digest of each key's latest version. An
-// unreadable key must not prevent a snapshot; the controller reports it as not backed up.
-func readKeys(ctx context.Context, leader *api.Client, paths []string) (all []KeyVersion, digests []string) {
-	for _, path := range paths {
-		versions, err := ReadKeyVersions(ctx, leader, path)
-		if err != nil {
+// recordKeys adds the required, the listed and the expected keys to manifest. It returns the digest of
+// the latest version of each key that the controller tracks. An unreadable key must not prevent a
+// snapshot; the controller reports it as not backed up.
+func recordKeys(ctx context.Context, leader *api.Client, required, expected []string, manifest *Manifest) (digests []string) {
+	list, err := ListKeys(ctx, leader, required)
+	if err != nil {
+		logr.FromContextOrDiscard(ctx).Error(err, "Cannot list all keys")
+	}
+	unlisted := slices.DeleteFunc(expected, func(path string) bool { return slices.Contains(list.Paths, path) })
+	for i, path := range slices.Concat(list.Paths, unlisted) {
+		switch versions, err := ReadKeyVersions(ctx, leader, path); {
+		case err != nil:
 			logr.FromContextOrDiscard(ctx).Error(err, "Cannot record the versions of a key", "path", path)
-		}
-		if len(versions) > 0 {
-			all = append(all, versions...)
-			digests = append(digests, versions[len(versions)-1].Digest())
+		case len(versions) == 0:
+			manifest.MissingKeys = append(manifest.MissingKeys, path)
+		default:
+			manifest.KeyVersions = append(manifest.KeyVersions, versions...)
+			if i < min(len(list.Paths), MaxTrackedKeys) {
+				digests = append(digests, versions[len(versions)-1].Digest())
+			}
 		}
 	}
-	return all, digests
+	return digests
 }
 
 func listOtherClusterIDs(backups []Backup, clusterID string) []string {

@@ -1,0 +1,103 @@
+package backup
+
+import (
+	"net/http"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/baokms/baokms/internal/controller/openbaocluster/snapshot"
+	"github.com/baokms/baokms/internal/testutil/must"
+	"github.com/baokms/baokms/internal/testutil/poll"
+)
+
+func expectLoss(t *testing.T, report snapshot.Report, want *snapshot.KeyLoss) {
+	t.Helper()
+	if got := report.KeyLoss; (got == nil) != (want == nil) || got != nil && *got != *want {
+		t.Errorf("%s reported the loss %+v, want %+v", report.File, got, want)
+	}
+}
+
+// No command names the key, and only the store connects one snapshot with the next.
+func TestReplacedKeyNeverDisplacesItsBackup(t *testing.T) {
+	t.Parallel()
+	s, bao := newDirectoryStore(t), startServer(t)
+	keyPath := bao.Mount() + "/keys/second"
+	must.Succeed(t, bao.CreateKey(t.Context(), "second", nil))
+	created := time.Now().Unix()
+	good := s.expectSuccess(t, bao.snapshotArgs()...)
+	expectLoss(t, good, nil)
+	check, loss := []string{"check-backups", "--openbao-cluster-id", path.Dir(good.File)}, &snapshot.KeyLoss{Path: keyPath, Version: 1, File: good.File}
+
+	must.Succeed(t, bao.DeleteKey(t.Context(), "second"))
+	expectLoss(t, s.expectSuccess(t, bao.snapshotArgs()...), loss)
+	s.expectError(t, snapshot.ErrDiverged, check...)
+
+	poll.Until(t, "another creation time", func() bool { return time.Now().Unix() > created })
+	must.Succeed(t, bao.CreateKey(t.Context(), "second", nil))
+	replaced := s.expectSuccess(t, bao.snapshotArgs("--accept-key-loss", bao.Mount()+"/keys/unrelated")...)
+	expectLoss(t, replaced, loss)
+	s.expectSnapshots(t, good, replaced)
+	if report := s.expectError(t, snapshot.ErrDiverged, check...); !strings.Contains(report.Error, good.File) {
+		t.Errorf("report = %+v, want it to name %s", report, good.File)
+	}
+	s.expectError(t, snapshot.ErrDiverged, "prepare-drill", "--openbao-cluster-id", path.Dir(good.File), "--work-dir", t.TempDir())
+	s.expectSuccess(t, slices.Concat(check, []string{"--snapshot", path.Base(good.File), "--ignore-up-to", replaced.File})...)
+
+	// The acceptance outlives the snapshot that recorded it, but does not cover the next loss.
+	expectLoss(t, s.expectSuccess(t, bao.snapshotArgs("--accept-key-loss", keyPath)...), nil)
+	s.expectSuccess(t, bao.snapshotArgs()...)
+	latest := s.expectSuccess(t, bao.snapshotArgs()...)
+	expectLoss(t, latest, nil)
+	s.expectSuccess(t, check...)
+	must.Succeed(t, bao.DeleteKey(t.Context(), "second"))
+	loss.File = latest.File
+	expectLoss(t, s.expectSuccess(t, bao.snapshotArgs()...), loss)
+}
+
+func TestRetiredVersionsAndOtherKeyTypesAreNotLost(t *testing.T) {
+	t.Parallel()
+	s, bao := newDirectoryStore(t), startServer(t)
+	must.Succeed(t, bao.Root().Do(t.Context(), http.MethodPost, bao.Mount()+"/keys/signing", map[string]any{"type": "ed25519"}, nil))
+	s.expectSuccess(t, bao.snapshotArgs()...)
+	_, err := bao.Rotate(t.Context(), bao.Key())
+	must.Succeed(t, err)
+	minimums := map[string]any{"min_decryption_version": 2, "min_encryption_version": 2}
+	must.Succeed(t, bao.Root().Do(t.Context(), http.MethodPost, bao.Mount()+"/keys/"+bao.Key()+"/config", minimums, nil))
+	latest := s.expectSuccess(t, bao.snapshotArgs()...)
+	expectLoss(t, latest, nil)
+	if len(latest.KeyDigests) != 2 {
+		t.Errorf("report = %+v, want the digests of two keys", latest)
+	}
+	s.expectSuccess(t, "check-backups", "--openbao-cluster-id", path.Dir(latest.File))
+}
+
+// A directory in place of a manifest cannot be read, like an object in an archive storage class.
+func TestUnreadableOldBackupDoesNotBlockRestore(t *testing.T) {
+	t.Parallel()
+	s, bao := newDirectoryStore(t), startServer(t)
+	old, latest := s.expectSuccess(t, bao.snapshotArgs()...), s.expectSuccess(t, bao.snapshotArgs("--keep=2")...)
+	manifest := filepath.Join(s.flags[1], old.File+".json")
+	must.Succeed(t, os.Remove(manifest))
+	must.Succeed(t, os.Mkdir(manifest, 0o700))
+	if selected := s.expectSuccess(t, "check-backups", "--openbao-cluster-id", path.Dir(latest.File)); selected.File != latest.File {
+		t.Errorf("a restore selects %s, want %s", selected.File, latest.File)
+	}
+}
+
+func TestSnapshotWaitsForOpenBao(t *testing.T) {
+	t.Parallel()
+	s, bao := newDirectoryStore(t), startServer(t)
+	must.Succeed(t, bao.Stop())
+	restarted := make(chan error)
+	time.AfterFunc(3*time.Second, func() { restarted <- bao.Restart(t.Context()) })
+	report := s.run(t, bao.snapshotArgs()...)
+	must.Succeed(t, <-restarted)
+	if report.File == "" {
+		t.Errorf("the snapshot failed: %s", report.Error)
+	}
+}
