@@ -170,6 +170,11 @@ func (p planner) planRemoval() (Step, bool) {
 		if !leaving && (!n.Replace || n.Voter && !p.allOtherVoters(n, Node.matchAny)) {
 			continue
 		}
+		// A working voter is replaced only after the previous replacement has joined. Otherwise, marking
+		// all volumes would leave a single copy of the data.
+		if p.Desired.contains(n.Ordinal) && n.Voter && n.Ready && n.Healthy && !desiredHealthy {
+			continue
+		}
 		switch {
 		case n.Peer && n.Healthy && !p.allOtherVoters(n, Node.isHealthyAndStable): // Removing a healthy peer could lose quorum.
 			blocked = n.Ordinal // Another node may still be removable.

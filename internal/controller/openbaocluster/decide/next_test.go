@@ -30,6 +30,11 @@ func TestLifecycle(t *testing.T) {
 			n.Outdated = true
 		}
 	})
+	sim.runScenario("All PVCs are marked for replacement.", func() {
+		for _, n := range sim.nodes {
+			n.Replace = true
+		}
+	})
 	sim.runScenario("Scale down to one voter.", func() { sim.desired.Size = 1 })
 	goldentest.Check(t, "testdata/lifecycle.txt", sim.transcript.String())
 }
@@ -41,7 +46,7 @@ func TestNextPreservesQuorumAndConverges(t *testing.T) {
 		sim := newSimulator(t, rapid.IntRange(1, 5).Draw(r, "voters"))
 		for range rapid.IntRange(1, 12).Draw(r, "events") {
 			node := sim.nodes[rapid.IntRange(0, 13).Draw(r, "node")]
-			switch rapid.IntRange(0, 6).Draw(r, "event") {
+			switch rapid.IntRange(0, 7).Draw(r, "event") {
 			case 0:
 				sim.desired.Size = rapid.IntRange(1, 7).Draw(r, "desired size")
 			case 1:
@@ -67,6 +72,10 @@ func TestNextPreservesQuorumAndConverges(t *testing.T) {
 			case 6: // The PVC is deleted and remains terminating while the pod exists.
 				if node != nil && node.HasPod && !node.Replace {
 					node.HasVolume = false
+				}
+			case 7:
+				if node != nil && node.HasVolume && node.Healthy && sim.hasQuorumWithout(node) {
+					node.Replace = true
 				}
 			}
 			sim.electLeader()

@@ -187,6 +187,9 @@ func (sim *simulator) applyNextStep() Step {
 		if n.Leader || losesQuorum(others) {
 			fail("RemovePeer removes the leader or loses quorum")
 		}
+		if n.Voter && n.Healthy && sim.desired.contains(n.Ordinal) && others < sim.desired.Size-1 {
+			fail("RemovePeer replaces a working voter while another one is missing")
+		}
 		n.Peer, n.Voter, n.Healthy, sim.removed[n.Ordinal] = false, false, false, true
 		n.HasVolume = n.HasVolume || n.HasPod // A terminating PVC counts as present once it is marked.
 		n.Replace = n.HasVolume               // RemovePeer marks the PVC.

@@ -38,7 +38,7 @@ func SelectEndpoints(endpoints map[string]Endpoint, hasQuorum bool) map[string]b
 		case !e.Ready:
 			selected[name] = e.Joined && e.Serving
 		case hasQuorum:
-			selected[name] = e.Joined && e.Healthy
+			selected[name] = e.Healthy && (e.Joined || e.Identity == IdentityOwn)
 		default:
 			selected[name] = e.Serving
 		}

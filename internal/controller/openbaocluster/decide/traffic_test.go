@@ -12,6 +12,7 @@ func TestSelectEndpoints(t *testing.T) {
 		"restarting member":  {Endpoint{Serving: true, Joined: true}, true, true, true},
 		"partitioned member": {Endpoint{Identity: IdentityOwn, Ready: true, Serving: true, Joined: true}, false, true, true},
 		"recovered member":   {Endpoint{Identity: IdentityOwn, Ready: true, Joined: true, Healthy: true}, true, false, true},
+		"unobserved PVC":     {Endpoint{Identity: IdentityOwn, Ready: true, Serving: true, Healthy: true}, true, true, true},
 		"removed peer":       {Endpoint{Identity: IdentityOwn, Ready: true}, false, false, true},
 		"new pod":            {Endpoint{Serving: true}, false, false, false},
 		"wiped member":       {Endpoint{Identity: IdentityEmpty, Serving: true, Joined: true}, false, false, false},

@@ -34,8 +34,8 @@ type Upgrade struct {
 // Validate rejects an image of another version, a downgrade, an outage that was not accepted and a
 // missing seal plugin. The error includes the remedy.
 func (u Upgrade) Validate() error {
-	if tag := releaseTagPattern.FindStringSubmatch(u.Image); tag != nil && IsDifferentRelease(tag[1], u.To) {
-		return fmt.Errorf("%w: spec.image is tagged %s, but spec.version is %s; change both together", errImageMismatch, tag[1], u.To)
+	if err := ValidateImage(u.To, u.Image); err != nil {
+		return err
 	}
 	from, err := version.ParseSemantic(u.From)
 	if err != nil {
@@ -56,6 +56,14 @@ func (u Upgrade) Validate() error {
 			errOutageNotAccepted, u.Voters)
 	}
 	return ValidateSeal(u.To, u.SealHCL)
+}
+
+// ValidateImage returns an error if image is tagged with a release other than the requested version.
+func ValidateImage(requested, image string) error {
+	if tag := releaseTagPattern.FindStringSubmatch(image); tag != nil && IsDifferentRelease(tag[1], requested) {
+		return fmt.Errorf("%w: spec.image is tagged %s, but spec.version is %s; change both together", errImageMismatch, tag[1], requested)
+	}
+	return nil
 }
 
 // releaseTagPattern captures the version in the tag of an official image or its mirror. The version
