@@ -5,7 +5,7 @@ import (
 )
 
 // Snapshots configures Raft snapshots. Besides the schedule, a snapshot is taken after
-// initialization, before each upgrade, when a key in kmsKeys gets a new version and when the
+// initialization, before each upgrade, when a Transit key gets a new version and when the
 // kms.baokms.io/snapshot annotation is set.
 //
 // +kubebuilder:validation:XValidation:rule="has(self.claimName) != has(self.s3)",message="exactly one of snapshots.claimName and snapshots.s3 must be set"
@@ -18,7 +18,7 @@ type Snapshots struct {
 	// +kubebuilder:validation:MaxLength=100
 	Schedule string `json:"schedule,omitempty"`
 	// Keep is the number of most recent snapshots to retain. Snapshots of other OpenBaoClusters and
-	// the last snapshot that contains a version of a key in kmsKeys are never deleted.
+	// the last snapshot that contains a version of a Transit key are never deleted.
 	//
 	// +optional
 	// +kubebuilder:default=28
@@ -133,7 +133,16 @@ type SnapshotStatus struct {
 	File string `json:"file"`
 	// Size is the file size in bytes.
 	Size int64 `json:"size"`
-	// KeyDigests identifies the latest version of each KMS key in the snapshot. The values are
+	// VerifiedAt is when the file was last read from the store, which is repeated every hour. It is absent
+	// if that failed, and the snapshot then no longer counts as a backup.
+	//
+	// +optional
+	VerifiedAt *metav1.Time `json:"verifiedAt,omitempty"`
+	// KeyLoss is present if the snapshot lacks a key version that an earlier backup has.
+	//
+	// +optional
+	KeyLoss *KeyLoss `json:"keyLoss,omitempty"`
+	// KeyDigests identifies the latest version of each Transit key in the snapshot. The values are
 	// opaque; status.kmsKeys shows the version numbers.
 	//
 	// +optional
@@ -155,7 +164,20 @@ type SnapshotStatus struct {
 	AdditionalSealKeyID string `json:"additionalSealKeyID,omitempty"`
 }
 
-// KMSKeyStatus is the observed state of a key in spec.kmsKeys.
+// KeyLoss identifies a Transit key version that only earlier backups have. If several keys are affected,
+// it describes the first one.
+type KeyLoss struct {
+	// MountPath is the mount path of the Transit secrets engine.
+	MountPath string `json:"mountPath"`
+	// KeyName is the name of the Transit key.
+	KeyName string `json:"keyName"`
+	// Version is the key's highest lost version.
+	Version int64 `json:"version"`
+	// File is the newest backup that has this version, as CLUSTERID/TIMESTAMP.snap.
+	File string `json:"file"`
+}
+
+// KMSKeyStatus is the observed state of a Transit key.
 type KMSKeyStatus struct {
 	// MountPath is the mount path of the Transit secrets engine.
 	MountPath string `json:"mountPath"`
@@ -165,10 +187,15 @@ type KMSKeyStatus struct {
 	Exists bool `json:"exists"`
 	// LatestVersion is the key's latest version when it was last found, or 0 if it was never found.
 	LatestVersion int64 `json:"latestVersion"`
-	// LostVersion is the highest version that was observed earlier, if it exceeds latestVersion.
+	// LostVersion is a version that was observed earlier, but is now missing or has another creation time.
 	//
 	// +optional
 	LostVersion int64 `json:"lostVersion,omitempty"`
+	// VersionCreated is the creation time, as OpenBao reports it, of lostVersion if that is set, and
+	// otherwise of latestVersion.
+	//
+	// +optional
+	VersionCreated string `json:"versionCreated,omitempty"`
 	// BackedUpVersion is the latest version known to be in a verified snapshot, or 0 if none is.
 	BackedUpVersion int64 `json:"backedUpVersion"`
 	// BackupPendingSince is when the controller first observed a version without a backup. It is

@@ -183,7 +183,8 @@ type Logging struct {
 
 // AuditDevice is a declarative OpenBao audit device. See https://openbao.org/docs/audit/.
 //
-// +kubebuilder:validation:XValidation:rule="(self.type == 'file' ? 'file_path' : self.type == 'http' ? 'uri' : 'address') in self.options",message="options must contain file_path for a file device, uri for an http device or address for a socket device"
+// +kubebuilder:validation:XValidation:rule="(self.type == 'file' ? 'file_path' : 'address') in self.options",message="options must contain file_path for a file device or address for a socket device"
+// +kubebuilder:validation:XValidation:rule="self.type != 'socket' || self.options[?'socket_type'].orValue('tcp') in ['udp', 'udp4', 'udp6']",message="a collector that stops responding would block every request; set socket_type: udp, or collect the output of a file device"
 type AuditDevice struct {
 	// Name identifies the device. Its path in OpenBao is the name followed by a hash of its settings.
 	//
@@ -191,10 +192,11 @@ type AuditDevice struct {
 	// +kubebuilder:validation:MaxLength=63
 	// +kubebuilder:validation:Pattern=`^[a-z0-9]([-a-z0-9]*[a-z0-9])?$`
 	Name string `json:"name"`
-	// Type is file, http or socket.
+	// Type is file or socket. A socket must use UDP, because OpenBao waits for every device before it
+	// responds to a request.
 	//
 	// +required
-	// +kubebuilder:validation:Enum=file;http;socket
+	// +kubebuilder:validation:Enum=file;socket
 	Type string `json:"type"`
 	// Options are the options of the device, such as file_path: stdout. They are stored in a ConfigMap
 	// and must not contain secrets. log_raw is rejected, because it would log the providers' data

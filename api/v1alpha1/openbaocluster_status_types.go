@@ -49,7 +49,8 @@ type OpenBaoClusterStatus struct {
 	//
 	// +optional
 	Initialized bool `json:"initialized,omitempty"`
-	// SelfInitialized is true if the cluster was initialized in Self mode.
+	// SelfInitialized is true if spec.init.mode was Self when the cluster was initialized, restored or
+	// started from existing volumes.
 	//
 	// +optional
 	SelfInitialized bool `json:"selfInitialized,omitempty"`
@@ -108,7 +109,7 @@ type OpenBaoClusterStatus struct {
 	// +optional
 	LastSnapshot *SnapshotStatus `json:"lastSnapshot,omitempty"`
 	// KMSKeys shows whether each key in spec.kmsKeys exists and is backed up, as of the last time that
-	// the key could be read.
+	// the key could be read. If snapshots are enabled, it also lists the other Transit keys.
 	//
 	// +optional
 	// +listType=map
@@ -133,6 +134,11 @@ type OpenBaoClusterStatus struct {
 	// +listType=map
 	// +listMapKey=name
 	Certificates []CertificateStatus `json:"certificates,omitempty"`
+	// CABundle is the public bundle of the managed TLS CA, in PEM. If the TLS Secrets are deleted, the
+	// controller verifies the running nodes with it to recover the CA.
+	//
+	// +optional
+	CABundle string `json:"caBundle,omitempty"`
 	// Summary shows the healthy and desired voter counts for display, such as "3/3".
 	//
 	// +optional

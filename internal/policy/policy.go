@@ -7,6 +7,9 @@ import (
 	"strings"
 )
 
+// DefaultMount is the Transit mount that init uses unless it is given another one.
+const DefaultMount = "transit-kms"
+
 // Operation identifies an OpenBao request that the provider must be allowed to make.
 type Operation int
 

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/baokms/baokms/internal/bundle"
+	"github.com/baokms/baokms/internal/policy"
 	"github.com/baokms/baokms/internal/provider/config"
 	"github.com/baokms/baokms/internal/setup/provision"
 	"github.com/baokms/baokms/internal/version"
@@ -101,7 +102,7 @@ func Defaults() Options {
 		For:            Systemd,
 		CACertFile:     caPath,
 		InstanceID:     "openbao",
-		TransitMount:   "transit-kms",
+		TransitMount:   policy.DefaultMount,
 		ReportSocket:   true,
 		CertDays:       1825,
 		AuthMethod:     config.MethodCert,

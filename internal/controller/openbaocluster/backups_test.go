@@ -50,6 +50,7 @@ func newBackupFixture(t *testing.T, objects ...client.Object) *backupFixture {
 	token.ExpirationTimestamp.Time = f.clock.Add(24 * time.Hour)
 	f.tokenSource.tokens[f.audience()] = token
 	f.serveOpenBao(t, f.respond)
+	f.responses.Store("sys/mounts", `{"data":{"transit/":{"type":"transit"}}}`)
 	f.requeueAfter = resyncInterval
 	f.observed.raft = &api.AutopilotState{Leader: "bao-0"}
 	f.observed.pods = map[string]*corev1.Pod{
@@ -110,6 +111,7 @@ func (f *backupFixture) finishJob(result snapshot.Result, jobErr error) {
 	must.Succeed(f.t, f.client.Create(f.t.Context(), &corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{Namespace: job.Namespace, GenerateName: job.Name, Labels: map[string]string{batchv1.JobNameLabel: job.Name}},
 		Status: corev1.PodStatus{ContainerStatuses: []corev1.ContainerStatus{{
+			Name:  job.Spec.Template.Spec.Containers[0].Name,
 			State: corev1.ContainerState{Terminated: &corev1.ContainerStateTerminated{Message: string(message), FinishedAt: now}},
 		}}},
 	}))
@@ -117,10 +119,14 @@ func (f *backupFixture) finishJob(result snapshot.Result, jobErr error) {
 
 func (f *backupFixture) newResult(version snapshot.KeyVersion) snapshot.Result {
 	backup := snapshot.Backup{ClusterID: backupClusterID, Time: f.clock}
-	return snapshot.Result{File: backup.Name(), Time: backup.Time, KeyDigests: []string{version.Digest()}}
+	result := snapshot.Result{File: backup.Name(), Time: backup.Time}
+	if version != (snapshot.KeyVersion{}) {
+		result.KeyDigests = []string{version.Digest()}
+	}
+	return result
 }
 
-// backUp expects the controller to start one snapshot, which contains version.
+// backUp expects the controller to start one snapshot, which contains version unless that is zero.
 func (f *backupFixture) backUp(version snapshot.KeyVersion) {
 	f.t.Helper()
 	f.reconcile()
@@ -131,7 +137,7 @@ func (f *backupFixture) backUp(version snapshot.KeyVersion) {
 
 func (f *backupFixture) expectVersions(latest, backedUp int64) {
 	f.t.Helper()
-	if key := f.backups().findKeyStatus(v1alpha1.KMSKey{MountPath: "transit", KeyName: "a"}); key.LatestVersion != latest || key.BackedUpVersion != backedUp {
+	if key := f.backups().findKeyStatus(backupKeyPath); key.LatestVersion != latest || key.BackedUpVersion != backedUp {
 		f.t.Errorf("key status = %+v, want latest version %d and backed-up version %d", key, latest, backedUp)
 	}
 }
@@ -161,33 +167,6 @@ func TestNewKeyVersionTriggersSnapshot(t *testing.T) {
 	f.backUp(rotated)
 	f.expectVersions(2, 2)
 	f.expectCondition(t, v1alpha1.ConditionKMSKeysReady, metav1.ConditionTrue, reasonKeysBackedUp)
-}
-
-func TestLostKeyVersionDegradesCluster(t *testing.T) {
-	for name, resolve := range map[string]func(*backupFixture){
-		"restored version": func(f *backupFixture) { f.setKeyVersion(2, "200") },
-		"accepted loss": func(f *backupFixture) {
-			keys := f.cluster.Spec.KMSKeys
-			f.cluster.Spec.KMSKeys = nil
-			f.reconcile()
-			f.cluster.Spec.KMSKeys = keys
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			f := newBackupFixture(t)
-			f.cluster.Spec.Snapshots = nil
-			f.setKeyVersion(2, "200")
-			f.reconcile()
-			f.setKeyVersion(1, "100")
-			for range 2 {
-				f.reconcile()
-				f.expectDegraded(reasonKeyVersionLost, "transit/a")
-			}
-			resolve(f)
-			f.reconcile()
-			f.expectCondition(t, v1alpha1.ConditionKMSKeysReady, metav1.ConditionTrue, reasonKeysExist)
-		})
-	}
 }
 
 func TestUnrelatedSnapshotDoesNotCountAsBackup(t *testing.T) {
@@ -289,6 +268,7 @@ func TestFailedSnapshotIsReportedAndRetried(t *testing.T) {
 			f.clock = f.clock.Add(-2 * time.Hour) // The successful Job precedes the failed condition.
 			f.backUp(f.setKeyVersion(1, "100"))
 			f.clock = f.clock.Add(2 * time.Hour)
+			f.cluster.Status.LastSnapshot.VerifiedAt.Time = f.clock
 			rotated := f.setKeyVersion(2, "200")
 			f.reconcile()
 			f.finishJob(snapshot.Result{}, err)
@@ -359,31 +339,28 @@ func (f *backupFixture) expectCASecret(want string) {
 	}
 }
 
-func newCurrentCASecret(created time.Time, clusterID string) *corev1.Secret {
+func newCurrentCASecret(clusterID string) *corev1.Secret {
 	return &corev1.Secret{
 		ObjectMeta: metav1.ObjectMeta{
-			Name: "bao-ca", CreationTimestamp: metav1.NewTime(created), Annotations: map[string]string{annotationCAClusterID: clusterID},
+			Name: "bao-ca", Annotations: map[string]string{annotationCAClusterID: clusterID},
 		},
 		Data: map[string][]byte{certs.Cert: []byte("current")},
 	}
 }
 
 func TestCABackupOverwritesOnlyProvisionalSecret(t *testing.T) {
-	beforeInit, afterInit := time.Now().Add(-time.Hour), time.Now().Add(time.Hour)
 	for name, c := range map[string]struct {
 		secret    *corev1.Secret
 		want      string
 		snapshots int
 	}{
-		"generated for existing volumes": {newCurrentCASecret(beforeInit, ""), "saved", 0},
-		"rotated":                        {newCurrentCASecret(beforeInit, backupClusterID), "current", 1},
-		"deliberately regenerated":       {newCurrentCASecret(afterInit, ""), "current", 1},
+		"generated for existing volumes": {newCurrentCASecret(""), "saved", 0},
+		"rotated":                        {newCurrentCASecret(backupClusterID), "current", 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newBackupFixture(t, c.secret)
 			f.backUp(f.setKeyVersion(1, "100"))
 			f.markTrue(v1alpha1.ConditionTLSReady, reasonCertificateValid, "")
-			f.markTrue(v1alpha1.ConditionInitialized, reasonInitialized, "")
 			f.setSavedCA("saved")
 			f.reconcile()
 			f.reconcile()

@@ -55,22 +55,32 @@ func readCABackup(ctx context.Context, node *api.Client) (caBackup, error) {
 	return backup, err
 }
 
-// reconcileCABackup copies a valid managed CA to OpenBao, or recovers the CA of a cluster that started
-// from existing volumes. It returns when the copy last changed, or the zero time if that is unknown.
+// reconcileCABackup copies a valid managed CA to OpenBao, or recovers the CA from there if the Secret is
+// missing or provisional. It returns when the copy last changed, or the zero time if that is unknown.
 func (r *backupReconciler) reconcileCABackup(ctx context.Context, leader *api.Client) (time.Time, error) {
 	c := r.cluster
-	if c.Spec.TLS.Mode == v1alpha1.TLSSecret || findCondition(c.Status.Conditions, v1alpha1.ConditionTLSReady).Status != metav1.ConditionTrue {
+	if c.Spec.TLS.Mode == v1alpha1.TLSSecret {
+		return time.Time{}, nil
+	}
+	tlsReady := findCondition(c.Status.Conditions, v1alpha1.ConditionTLSReady)
+	if tlsReady.Status != metav1.ConditionTrue && tlsReady.Reason != reasonSecretMissing {
 		return time.Time{}, nil
 	}
 	secret, err := r.getSecretOrEmpty(ctx, render.CASecretName(c))
-	if err != nil || len(secret.Data) == 0 {
+	if err != nil {
 		return time.Time{}, err
 	}
 	backup, err := readCABackup(ctx, leader)
-	if err == nil && !maps.EqualFunc(backup.Secret, secret.Data, bytes.Equal) {
-		if len(backup.Secret) > 0 && r.isProvisionalCA(secret) {
-			return backup.SavedAt, r.recoverCA(ctx, backup, c.Status.ClusterID)
-		}
+	switch {
+	case err != nil:
+	case len(backup.Secret) == 0 && isEmptyCA(secret):
+		return time.Time{}, nil
+	case maps.EqualFunc(backup.Secret, secret.Data, bytes.Equal):
+	case len(backup.Secret) > 0 && (isEmptyCA(secret) || r.isProvisionalCA(secret)):
+		return backup.SavedAt, r.recoverCA(ctx, backup, c.Status.ClusterID)
+	case tlsReady.Status != metav1.ConditionTrue: // The Secret was created since the TLS step, which must validate it first.
+		return time.Time{}, nil
+	default:
 		backup, err = writeCABackup(ctx, leader, caBackup{Secret: secret.Data, SavedAt: r.now().UTC().Truncate(time.Second)})
 	}
 	switch {
@@ -86,11 +96,10 @@ func (r *backupReconciler) reconcileCABackup(ctx context.Context, leader *api.Cl
 	return backup.SavedAt, err
 }
 
-// isProvisionalCA reports whether the CA was generated only to start the pods. A Secret that is
-// created after initialization is a deliberate replacement.
+// isProvisionalCA reports whether the CA was generated only to start the pods. A deliberate replacement
+// modifies the existing Secret, and therefore keeps its annotation.
 func (r *backupReconciler) isProvisionalCA(secret *corev1.Secret) bool {
-	initializedAt := findCondition(r.cluster.Status.Conditions, v1alpha1.ConditionInitialized).LastTransitionTime
-	return secret.Annotations[annotationCAClusterID] != r.cluster.Status.ClusterID && !secret.CreationTimestamp.After(initializedAt.Time)
+	return secret.Annotations[annotationCAClusterID] != r.cluster.Status.ClusterID
 }
 
 func writeCABackup(ctx context.Context, leader *api.Client, backup caBackup) (caBackup, error) {

@@ -24,6 +24,9 @@ const (
 	// replaceCADone replaces that value in the same write that activates the new CA, so that one
 	// request cannot cause two rotations. The next write removes the annotation.
 	replaceCADone = "done"
+	// annotationTemporaryCA on an OpenBaoCluster requests a CA in place of a missing one, so that the pods
+	// can start. It lasts until the copy in OpenBao is recovered. The controller removes the annotation.
+	annotationTemporaryCA = "kms.baokms.io/temporary-ca"
 	// annotationCertificate holds the hash of the certificate that a pod should serve. Updating it
 	// makes the kubelet refresh the mounted Secret immediately.
 	annotationCertificate = "kms.baokms.io/certificate"
@@ -31,10 +34,17 @@ const (
 
 // tlsState is the serving certificate that the nodes use.
 type tlsState struct {
-	// data is the data of the certificate's Secret, or nil if none is usable.
+	// data is the data of the certificate's Secret, or nil if the nodes cannot be verified. It has only
+	// the CA bundle if the managed Secrets were deleted.
 	data map[string][]byte
 	// fallbackSecret names the Secret that new pods mount while the one in the spec is unusable.
 	fallbackSecret string
+}
+
+// isUsable reports whether a new pod could start with the certificate.
+func (t tlsState) isUsable(c *v1alpha1.OpenBaoCluster, now time.Time) bool {
+	notAfter, _ := certs.ValidateServing(t.data, render.ServerName(c), now)
+	return !notAfter.IsZero()
 }
 
 // withEffectiveSecret returns c, or a copy that refers to the fallback Secret if one is in use.
@@ -62,14 +72,14 @@ func newTLSReconciler(sc *clusterScope, observed workloadState) *tlsReconciler {
 func (r *tlsReconciler) reconcile(ctx context.Context) (tlsState, error) {
 	reconcileCertificate := r.reconcileManagedCertificate
 	if r.cluster.Spec.TLS.Mode == v1alpha1.TLSSecret {
-		reconcileCertificate = r.reconcileExternalCertificate
+		reconcileCertificate, r.cluster.Status.CABundle = r.reconcileExternalCertificate, ""
 	}
 	data, err := reconcileCertificate(ctx)
 	if err != nil {
 		return tlsState{data: data}, err
 	}
 	tls, err := r.loadPreviousTLSSecrets(ctx, data)
-	if err != nil || tls.data == nil {
+	if err != nil || len(tls.data[certs.Cert]) == 0 {
 		return tls, err
 	}
 	return tls, r.notifyPods(ctx, tls.data[certs.Cert])
@@ -165,16 +175,24 @@ func (r *tlsReconciler) reconcileManagedCertificate(ctx context.Context) (map[st
 	if err != nil {
 		return nil, err
 	}
+	if isEmptyCA(caSecret) && r.isCAInUse(serving) && r.cluster.Annotations[annotationTemporaryCA] == "" {
+		r.markFalse(v1alpha1.ConditionTLSReady, reasonSecretMissing,
+			"The CA that clients trust is missing from Secret %s. The controller recovers it from OpenBao once it reaches "+
+				"the leader. If the pods cannot start or OpenBao has no copy, restore the Secret or run `kubectl -n %s "+
+				"annotate openbaocluster %s %s=yes`; see docs/openbao/tls.md.",
+			caSecret.Name, r.cluster.Namespace, r.cluster.Name, annotationTemporaryCA)
+		return r.findServedCertificate(serving), nil
+	}
 	rotation, parseErr := parseRotationRequest(caSecret)
 	content, replaced, err := certs.EnsureCA(caSecret.Data, rotation, r.now())
-	if len(caSecret.Data[certs.Cert]) == 0 && r.writer.Owns(serving) {
-		err = errors.New("the CA that clients trust is missing") // Generating a new CA would lock them out.
-	}
 	if err != nil {
 		r.markFalse(v1alpha1.ConditionTLSReady, reasonSecretInvalid,
-			"Secret %s is invalid: %s. Restore it, or delete both it and Secret %s to generate a new "+
-				"CA, which you must then distribute to all clients.", caSecret.Name, err, serving.Name)
-		return serving.Data, nil // Running nodes still serve this certificate.
+			"Secret %s is invalid: %s. To recover the CA from its copy in OpenBao, run `kubectl -n %s delete secret %s`.",
+			caSecret.Name, err, r.cluster.Namespace, caSecret.Name)
+		return r.findServedCertificate(serving), nil
+	}
+	if isEmptyCA(caSecret) && caSecret.Annotations[annotationCAClusterID] != "" { // A generated CA must not replace the copy.
+		return r.findServedCertificate(serving), r.writer.Annotate(ctx, caSecret, annotationCAClusterID, nil)
 	}
 	var annotations map[string]string
 	if replaced && rotation.Requested {
@@ -190,6 +208,10 @@ func (r *tlsReconciler) reconcileManagedCertificate(ctx context.Context) (map[st
 	if err := r.applySecret(ctx, serving.Name, corev1.SecretTypeTLS, data, nil); err != nil {
 		return data, err
 	}
+	r.cluster.Status.CABundle = string(data[certs.CA])
+	if r.cluster.Annotations[annotationTemporaryCA] != "" {
+		err = r.writer.Annotate(ctx, r.cluster, annotationTemporaryCA, nil)
+	}
 	switch next := certs.NextCAPublishedAt(content); {
 	case parseErr != nil:
 		r.markFalse(v1alpha1.ConditionTLSReady, reasonSecretInvalid,
@@ -203,7 +225,25 @@ func (r *tlsReconciler) reconcileManagedCertificate(ctx context.Context) (map[st
 		r.markTrue(v1alpha1.ConditionTLSReady, reasonCertificateValid,
 			"The certificate is valid. The CA bundle for clients is ca.crt in Secret %s.", serving.Name)
 	}
-	return data, nil
+	return data, err
+}
+
+func isEmptyCA(caSecret *corev1.Secret) bool {
+	return len(caSecret.Data[certs.Cert]) == 0 && len(caSecret.Data[certs.Key]) == 0
+}
+
+// isCAInUse reports whether clients may trust a managed CA, so that a new one would lock them out.
+func (r *tlsReconciler) isCAInUse(serving *corev1.Secret) bool {
+	return r.writer.Owns(serving) || r.cluster.Status.Initialized && r.cluster.Status.CABundle != ""
+}
+
+// findServedCertificate returns the data that verifies the running nodes while no certificate can be
+// issued. They keep serving their certificate even if its Secret is deleted.
+func (r *tlsReconciler) findServedCertificate(serving *corev1.Secret) map[string][]byte {
+	if bundle := r.cluster.Status.CABundle; len(serving.Data) == 0 && bundle != "" {
+		return map[string][]byte{certs.CA: []byte(bundle)}
+	}
+	return serving.Data
 }
 
 // getSecretOrEmpty returns the named Secret, or an empty one if it does not exist. It bypasses the

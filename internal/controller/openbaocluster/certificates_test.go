@@ -38,13 +38,13 @@ func issueCertificate(t *testing.T) (caSecret, serving map[string][]byte) {
 func TestInvalidManagedCAIsReported(t *testing.T) {
 	caSecret, serving := issueCertificate(t)
 	for _, test := range []struct {
-		name, replace string
-		cert, key     []byte
-		wantDetail    string
+		name, replace      string
+		cert, key          []byte
+		reason, wantDetail string
 	}{
-		{"invalid rotation delay", "2d", caSecret[certs.Cert], caSecret[certs.Key], annotationReplaceCA},
-		{"missing CA key", "", caSecret[certs.Cert], nil, "bao-tls"},
-		{"missing CA", "", nil, nil, "bao-tls"},
+		{"invalid rotation delay", "2d", caSecret[certs.Cert], caSecret[certs.Key], reasonSecretInvalid, annotationReplaceCA},
+		{"missing CA key", "", caSecret[certs.Cert], nil, reasonSecretInvalid, "delete secret bao-ca"},
+		{"missing CA", "", nil, nil, reasonSecretMissing, annotationTemporaryCA},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			ca := &corev1.Secret{
@@ -63,7 +63,7 @@ func TestInvalidManagedCAIsReported(t *testing.T) {
 			if err := rc.reconcileTLS(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			rc.expectCondition(t, v1alpha1.ConditionTLSReady, metav1.ConditionFalse, reasonSecretInvalid, "bao-ca", test.wantDetail)
+			rc.expectCondition(t, v1alpha1.ConditionTLSReady, metav1.ConditionFalse, test.reason, "bao-ca", test.wantDetail)
 			if len(rc.tls.data[certs.CA]) == 0 {
 				t.Error("the CA of the running nodes is no longer trusted")
 			}

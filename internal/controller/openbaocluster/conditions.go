@@ -43,6 +43,7 @@ const (
 	reasonCircularDependency     = "CircularDependency"
 	reasonHasLeader              = "HasLeader"
 	reasonNoLeader               = "NoLeader"
+	reasonServiceUnreachable     = "ServiceUnreachable"
 	reasonControllerUnauthorized = "ControllerUnauthorized"
 	reasonVotersHealthy          = "AllVotersHealthy"
 	reasonVotersMissing          = "VotersMissing"
@@ -54,6 +55,8 @@ const (
 	reasonApprovalMissing        = "ApprovalMissing"
 	reasonSnapshotSucceeded      = "SnapshotSucceeded"
 	reasonSnapshotFailed         = "SnapshotFailed"
+	reasonSnapshotMissing        = "SnapshotMissing"
+	reasonSnapshotOverdue        = "SnapshotOverdue"
 	reasonNoSnapshot             = "NoSnapshotYet"
 	reasonVolumesReady           = "VolumesReady"
 	reasonResizing               = "Resizing"
@@ -69,6 +72,7 @@ const (
 	reasonKeyNotCreated     = "KeyNotCreated"
 	reasonKeyBackupPending  = "KeyBackupPending"
 	reasonKeysUnreadable    = "KeysUnreadable"
+	reasonKeysNotTracked    = "KeysNotTracked"
 	reasonStoreUnavailable  = "StoreUnavailable"
 	reasonStoreAccessDenied = "StoreAccessDenied"
 	reasonStoreFull         = "StoreFull"
@@ -141,7 +145,7 @@ func (s *statusSummarizer) summarize(reconcileErr error) {
 		}
 	}
 	worst := mostSevereCondition(status.Conditions)
-	s.setDegradedCondition(worst, reconcileErr)
+	s.setDegradedCondition(reconcileErr)
 	s.setReadyCondition(worst, reconcileErr)
 }
 
@@ -153,6 +157,7 @@ func mostSevereCondition(conditions []metav1.Condition) metav1.Condition {
 		switch {
 		case c.Type == v1alpha1.ConditionReady, c.Type == v1alpha1.ConditionDegraded:
 		case c.Reason == reasonKeyNotCreated: // Administrators create the keys after the cluster is Ready.
+		case c.Reason == reasonKeysNotTracked: // Other applications may have Transit mounts of their own.
 		case c.Reason == reasonKeyBackupPending: // This becomes KeyNotBackedUp after keyBackupDeadline.
 		case c.Type == v1alpha1.ConditionSnapshotsReady && c.Status == metav1.ConditionUnknown: // No snapshot has been taken yet.
 		case c.Status == metav1.ConditionFalse && requiresIntervention[c.Reason]:
@@ -164,31 +169,54 @@ func mostSevereCondition(conditions []metav1.Condition) metav1.Condition {
 	return worst
 }
 
-func (s *statusSummarizer) setDegradedCondition(worst metav1.Condition, reconcileErr error) {
-	previous := findCondition(s.cluster.Status.Conditions, v1alpha1.ConditionDegraded)
-	electionStalled := worst.Reason == reasonNoLeader && s.now().Sub(worst.LastTransitionTime.Time) > electionGracePeriod
-	stalled := s.findStalledCondition()
-	switch {
-	case reconcileErr != nil:
-		s.markTrue(v1alpha1.ConditionDegraded, reasonFailed, "%s", formatError(reconcileErr))
-	case requiresIntervention[worst.Reason] || electionStalled:
-		s.markTrue(v1alpha1.ConditionDegraded, worst.Reason, "%s", worst.Message)
-	case s.upgradeBlocked != nil:
-		s.markTrue(v1alpha1.ConditionDegraded, reasonUpgradeBlocked, "%s.", capitalize(s.upgradeBlocked.Error()))
-	case stalled != nil:
-		s.markStalled(stalled)
+// problem is a cause of the Degraded condition.
+type problem struct{ reason, message string }
+
+// setDegradedCondition takes its reason from the most severe problem, and describes all of them.
+func (s *statusSummarizer) setDegradedCondition(reconcileErr error) {
+	problems := s.listProblems(reconcileErr)
+	if len(problems) == 0 {
+		s.markFalse(v1alpha1.ConditionDegraded, reasonAsExpected, "No manual intervention is required.")
+		return
+	}
+	message := problems[0].message
+	for _, p := range problems[1:] {
+		message = fmt.Sprintf("%s. Also %s: %s", strings.TrimSuffix(message, "."), p.reason, p.message)
+	}
+	s.markTrue(v1alpha1.ConditionDegraded, problems[0].reason, "%s", message)
+}
+
+// listProblems returns everything that requires manual intervention, starting with the most severe.
+func (s *statusSummarizer) listProblems(reconcileErr error) []problem {
+	var problems []problem
+	if reconcileErr != nil {
+		problems = append(problems, problem{reasonFailed, formatError(reconcileErr)})
+	}
+	for _, c := range s.cluster.Status.Conditions {
+		isOutage := c.Type == v1alpha1.ConditionAvailable && c.Status == metav1.ConditionFalse &&
+			s.now().Sub(c.LastTransitionTime.Time) > electionGracePeriod
+		if isWaiting(c) && (requiresIntervention[c.Reason] || isOutage) {
+			problems = append(problems, problem{c.Reason, c.Message})
+		}
+	}
+	if s.upgradeBlocked != nil {
+		problems = append(problems, problem{reasonUpgradeBlocked, capitalize(s.upgradeBlocked.Error()) + "."})
+	}
+	if stalled := s.findStalledCondition(); stalled != nil && len(problems) == 0 { // Any other problem is the likely cause.
+		problems = append(problems, s.describeStalled(stalled))
+	}
+	switch previous := findCondition(s.cluster.Status.Conditions, v1alpha1.ConditionDegraded); {
 	case len(s.dependents.names) > 0:
-		s.markTrue(v1alpha1.ConditionDegraded, reasonCircularDependency,
+		problems = append(problems, problem{reasonCircularDependency, fmt.Sprintf(
 			"This OpenBao stores the KMS keys of the Kubernetes cluster that hosts it: the provider on %s uses "+
 				"it. After a full outage, neither could start without the other. Move this OpenBao to another "+
 				"cluster, or configure the provider to use a different OpenBao.",
-			strings.Join(s.dependents.names, ", "))
+			strings.Join(s.dependents.names, ", "))})
 	case !s.dependents.known && previous.Reason == reasonCircularDependency:
 		// Keep the warning until the node reports can be read again.
-		s.markTrue(v1alpha1.ConditionDegraded, previous.Reason, "%s", previous.Message)
-	default:
-		s.markFalse(v1alpha1.ConditionDegraded, reasonAsExpected, "No manual intervention is required.")
+		problems = append(problems, problem{previous.Reason, previous.Message})
 	}
+	return problems
 }
 
 // setReadyCondition sets Ready and shortens the requeue interval while the cluster is converging.
@@ -215,7 +243,8 @@ func (s *statusSummarizer) setReadyCondition(worst metav1.Condition, reconcileEr
 	}
 }
 
-// electionGracePeriod is how long a cluster may have no leader before it becomes Degraded.
+// electionGracePeriod is how long a cluster may be unavailable, as during an election, before it becomes
+// Degraded.
 const electionGracePeriod = 2 * time.Minute
 
 // requiresIntervention contains the reasons that the controller cannot resolve by itself.

@@ -81,6 +81,9 @@ func (p *initPlanner) checkPrerequisites(ctx context.Context) (*initWait, error)
 	if problem != nil || err != nil || p.observed.voters != nil {
 		return problem, err
 	}
+	if err := decide.ValidateImage(p.cluster.Spec.Version, p.cluster.Spec.Image); err != nil {
+		return newInitWait(reasonSpecInvalid, "%s.", capitalize(err.Error())), nil
+	}
 	if problem, err := p.checkAdminCASecret(ctx); problem != nil || err != nil {
 		return problem, err
 	}

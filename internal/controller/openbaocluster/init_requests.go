@@ -105,14 +105,11 @@ func newPolicyRequest(name, text string) render.Request {
 
 // buildBackupRequests returns the requests that allow backing up the TLS CA and tracking key versions.
 func (sc *clusterScope) buildBackupRequests() []render.Request {
-	requests := []render.Request{
+	return []render.Request{
 		{Name: "baokms-ca-mount", Path: "sys/mounts/" + caBackupMount, Data: map[string]any{"type": "kv"}},
 		newPolicyRequest(caBackupMount, caBackupPolicy),
+		newPolicyRequest(keysPolicyName, renderKeysPolicy(sc.cluster.Spec.KMSKeys)),
 	}
-	if keys := sc.cluster.Spec.KMSKeys; len(keys) > 0 {
-		requests = append(requests, newPolicyRequest(keysPolicyName, renderKeysPolicy(keys)))
-	}
-	return requests
 }
 
 // buildInitRequests returns all initialization requests in order: controller authentication,

@@ -34,7 +34,10 @@ func shortDigest(text string) string { return strings.TrimPrefix(digest(text), "
 // updated, so it does not need server-side apply.
 func (sc *clusterScope) ensureJob(ctx context.Context, desired *batchv1.Job) (*batchv1.Job, error) {
 	job := &batchv1.Job{}
-	if err := sc.apiReader.Get(ctx, client.ObjectKeyFromObject(desired), job); !apierrors.IsNotFound(err) {
+	switch err := sc.apiReader.Get(ctx, client.ObjectKeyFromObject(desired), job); {
+	case err == nil:
+		return job, sc.detectSidecarResult(ctx, job)
+	case !apierrors.IsNotFound(err):
 		return job, err
 	}
 	return desired, client.IgnoreAlreadyExists(sc.writer.Create(ctx, desired))
@@ -74,12 +77,16 @@ func (sc *clusterScope) ensureRetriedSnapshotJob(ctx context.Context, tls tlsSta
 	if err != nil {
 		return nil, err
 	}
-	return sc.ensureRetriedJob(ctx, render.SnapshotJob(tls.withEffectiveSecret(sc.cluster), "", image, sc.audience()), trigger)
+	job := render.SnapshotJob(tls.withEffectiveSecret(sc.cluster), "", image, sc.audience(), listAcceptedLosses(sc.cluster)...)
+	return sc.ensureRetriedJob(ctx, job, trigger)
 }
 
-// deleteJob deletes an owned Job and its pods, which the API server would orphan by default.
+// deleteJob deletes a Job of the cluster or its CronJob, with the pods that the API server would orphan by
+// default.
 func (sc *clusterScope) deleteJob(ctx context.Context, job *batchv1.Job) error {
-	if !sc.writer.Owns(job) {
+	owner := metav1.GetControllerOf(job)
+	isScheduled := owner != nil && owner.Kind == "CronJob" && owner.Name == render.SnapshotCronJobName(sc.cluster)
+	if !sc.writer.Owns(job) && !isScheduled {
 		return nil
 	}
 	return sc.writer.Delete(ctx, job, client.PropagationPolicy(metav1.DeletePropagationBackground))
@@ -123,15 +130,56 @@ func (sc *clusterScope) readJobReport(ctx context.Context, job *batchv1.Job) (sn
 	return report, nil
 }
 
-// jobResult returns when a Job finished and whether it succeeded. The time is zero for an
-// unfinished Job.
+// jobResult returns when a Job finished and whether it succeeded. The time is zero for an unfinished
+// Job. The result is known before the Job is Complete or Failed, because Kubernetes delays those
+// conditions until all pods have stopped, which a pod on a lost Node never does.
 func jobResult(job *batchv1.Job) (metav1.Time, bool) {
 	for _, c := range job.Status.Conditions {
-		if c.Status == corev1.ConditionTrue && (c.Type == batchv1.JobComplete || c.Type == batchv1.JobFailed) {
-			return c.LastTransitionTime, c.Type == batchv1.JobComplete
+		succeeded := c.Type == batchv1.JobComplete || c.Type == batchv1.JobSuccessCriteriaMet
+		if c.Status == corev1.ConditionTrue && (succeeded || c.Type == batchv1.JobFailed || c.Type == batchv1.JobFailureTarget) {
+			return c.LastTransitionTime, succeeded
 		}
 	}
 	return metav1.Time{}, false
+}
+
+// isLingering reports whether a Job still has pods long after its result became known.
+func isLingering(job *batchv1.Job, now time.Time) bool {
+	finishedAt, _ := jobResult(job)
+	hasStopped := slices.ContainsFunc(job.Status.Conditions, func(c batchv1.JobCondition) bool {
+		return c.Type == batchv1.JobComplete || c.Type == batchv1.JobFailed
+	})
+	return !finishedAt.IsZero() && !hasStopped && now.Sub(finishedAt.Time) > jobRetryDelay
+}
+
+// detectSidecarResult adds a result to the in-memory copy of a Job whose container has exited, but whose
+// pod keeps running because of an injected container.
+func (sc *clusterScope) detectSidecarResult(ctx context.Context, job *batchv1.Job) error {
+	if finishedAt, _ := jobResult(job); !finishedAt.IsZero() || job.Status.Active == 0 {
+		return nil
+	}
+	pods, err := sc.listJobPods(ctx, job)
+	for _, pod := range pods {
+		if !slices.ContainsFunc(pod.Status.ContainerStatuses, func(s corev1.ContainerStatus) bool { return s.State.Running != nil }) {
+			continue
+		}
+		for _, s := range pod.Status.ContainerStatuses {
+			if exit := s.State.Terminated; exit != nil && isJobContainer(job, s.Name) {
+				result := batchv1.JobCondition{Type: batchv1.JobFailureTarget, Status: corev1.ConditionTrue, LastTransitionTime: exit.FinishedAt}
+				if exit.ExitCode == 0 {
+					result.Type = batchv1.JobSuccessCriteriaMet
+				}
+				job.Status.Conditions = append(job.Status.Conditions, result)
+			}
+		}
+	}
+	return err
+}
+
+// isJobContainer reports whether a container belongs to the Job's template and was not injected.
+func isJobContainer(job *batchv1.Job, name string) bool {
+	pod := job.Spec.Template.Spec
+	return slices.ContainsFunc(slices.Concat(pod.InitContainers, pod.Containers), func(c corev1.Container) bool { return c.Name == name })
 }
 
 func (sc *clusterScope) listJobPods(ctx context.Context, job *batchv1.Job) ([]corev1.Pod, error) {
@@ -144,7 +192,7 @@ func (sc *clusterScope) listJobPods(ctx context.Context, job *batchv1.Job) ([]co
 }
 
 // terminationMessage returns the message of the Job's most recently terminated container, or an
-// empty string if there is no such container.
+// empty string if there is no such container. It ignores injected containers.
 func (sc *clusterScope) terminationMessage(ctx context.Context, job *batchv1.Job) (string, error) {
 	pods, err := sc.listJobPods(ctx, job)
 	if err != nil {
@@ -153,7 +201,7 @@ func (sc *clusterScope) terminationMessage(ctx context.Context, job *batchv1.Job
 	message, latest := "", metav1.Time{}
 	for _, pod := range pods {
 		for _, s := range slices.Concat(pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses) {
-			if t := s.State.Terminated; t != nil && !t.FinishedAt.Before(&latest) {
+			if t := s.State.Terminated; t != nil && isJobContainer(job, s.Name) && !t.FinishedAt.Before(&latest) {
 				message, latest = t.Message, t.FinishedAt
 			}
 		}

@@ -152,7 +152,13 @@ func (sc *clusterScope) setRaftStatus(observed observedState, tls tlsState, step
 		}
 	}
 	c.Status.Voters, c.Status.Summary = &voters, fmt.Sprintf("%d/%d", voters.Healthy, voters.Desired)
-	sc.markTrue(v1alpha1.ConditionAvailable, reasonHasLeader, "%s is the leader.", raft.Leader)
+	if observed.serviceErr == nil {
+		sc.markTrue(v1alpha1.ConditionAvailable, reasonHasLeader, "%s is the leader.", raft.Leader)
+	} else {
+		sc.markFalse(v1alpha1.ConditionAvailable, reasonServiceUnreachable,
+			"%s is the leader, but requests through Service %s fail: %s. Check the Service's selector and endpoints; see "+
+				"docs/openbao/troubleshoot.md.", raft.Leader, c.Name, formatError(observed.serviceErr))
+	}
 	if sc.markForeignPod(observed) {
 		return false
 	}

@@ -27,9 +27,9 @@ var (
 		"Unix time of the last successful snapshot, or 0 before the first. Absent if snapshots are disabled.", clusterLabels, nil)
 	keyLabels      = append([]string{"key"}, clusterLabels...)
 	keyVersionDesc = prometheus.NewDesc("baokms_openbao_key_latest_version",
-		"Latest version of a key in spec.kmsKeys, or 0 if the key does not exist.", keyLabels, nil)
+		"Latest version of a key in status.kmsKeys, or 0 if the key does not exist.", keyLabels, nil)
 	keyBackupDesc = prometheus.NewDesc("baokms_openbao_key_backed_up_version",
-		"Latest version of a key in spec.kmsKeys that is in a verified snapshot, or 0 if none is.", keyLabels, nil)
+		"Latest version of a key in status.kmsKeys that is in a verified snapshot, or 0 if none is.", keyLabels, nil)
 	certificateDesc = prometheus.NewDesc("baokms_openbao_certificate_expiration_timestamp_seconds",
 		"Unix time at which a certificate in status.certificates expires.", append([]string{"certificate"}, clusterLabels...), nil)
 	drillDesc = prometheus.NewDesc("baokms_openbao_last_verified_restore_timestamp_seconds",

@@ -84,7 +84,7 @@ func (sc *clusterScope) readWorkloads(ctx context.Context, reader client.Reader,
 			w.pvcs[pvc.Name] = &pvcs.Items[i]
 		}
 	}
-	return w, nil
+	return w, sc.addUnlabeledMembers(ctx, w)
 }
 
 // isNodeName reports whether pod is the name of a voter or read replica. The cluster label alone is

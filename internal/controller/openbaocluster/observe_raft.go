@@ -2,6 +2,7 @@ package openbaocluster
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -23,6 +24,9 @@ const (
 	unreadyTimeout = time.Second
 	// replicationTimeout is how long a follower may take to receive a committed log entry.
 	replicationTimeout = 2 * time.Second
+	// A request through the Service is repeated, because it may reach a pod that has just stopped.
+	serviceAttempts       = 5
+	serviceAttemptTimeout = 2 * time.Second
 )
 
 // healthResult is a pod's response to sys/health. The response is the zero value if err is set.
@@ -38,6 +42,8 @@ type observedState struct {
 	// raft is nil if no leader responded. raftErr is the error of the first attempt, if any.
 	raft    *api.AutopilotState
 	raftErr error
+	// serviceErr explains why no request through the client Service succeeded although there is a leader.
+	serviceErr error
 	// health holds the result of sys/health for each running pod.
 	health map[string]*healthResult
 	// clusterID is the ID that members must report. Restoring a snapshot can change it.
@@ -54,6 +60,7 @@ func (c *connector) observeRaft(ctx context.Context, workloads workloadState) ob
 		if err == nil && state != nil {
 			observed.raft, observed.raftErr = state, nil
 			c.detectStalledFollowers(ctx, observed)
+			observed.serviceErr = c.probeService(ctx, observed.clusterID)
 			break
 		}
 		if observed.raftErr == nil {
@@ -61,6 +68,27 @@ func (c *connector) observeRaft(ctx context.Context, workloads workloadState) ob
 		}
 	}
 	return observed
+}
+
+// probeService returns an error unless a request through the client Service reaches an unsealed node of
+// the cluster.
+func (c *connector) probeService(ctx context.Context, clusterID string) error {
+	service, err := c.newHostClient(render.ServerName(c.cluster), serviceAttemptTimeout)
+	if err != nil {
+		return err
+	}
+	deadline := time.Now().Add(requestTimeout)
+	for attempt := 0; attempt < serviceAttempts && time.Now().Before(deadline); attempt++ {
+		var health *api.HealthResponse
+		if health, err = service.Sys().HealthWithContext(ctx); err != nil {
+			continue
+		}
+		if !health.Sealed && health.ClusterID == clusterID {
+			return nil
+		}
+		err = errors.New("the pod that responded is sealed or belongs to another cluster")
+	}
+	return err
 }
 
 // readAllHealth queries the running pods concurrently, so that their timeouts do not add up.

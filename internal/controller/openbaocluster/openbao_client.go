@@ -105,12 +105,16 @@ func newConnector(sc *clusterScope, tls tlsState) *connector {
 
 // newClient returns an unauthenticated client for one OpenBao pod.
 func (c *connector) newClient(pod string, timeout time.Duration) (*api.Client, error) {
+	return c.newHostClient(render.PodHost(c.cluster, pod), timeout)
+}
+
+func (c *connector) newHostClient(host string, timeout time.Duration) (*api.Client, error) {
 	roots := x509.NewCertPool()
 	if c.tls.data == nil || !roots.AppendCertsFromPEM(c.tls.data[certs.CA]) {
 		return nil, errors.New("no CA certificate is available to verify the OpenBao node")
 	}
 	return baoclient.New(baoclient.Options{
-		Address:    fmt.Sprintf("https://%s:%d", render.PodHost(c.cluster, pod), render.PortAPI),
+		Address:    fmt.Sprintf("https://%s:%d", host, render.PortAPI),
 		RootCAs:    roots,
 		ServerName: render.ServerName(c.cluster),
 		Dial:       c.dial,

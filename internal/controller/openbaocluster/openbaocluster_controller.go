@@ -10,6 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/tools/events"
 	"k8s.io/client-go/util/workqueue"
@@ -41,7 +42,7 @@ const (
 // Reconciler reconciles OpenBaoClusters. Set Options, then call SetupWithManager, which initializes
 // the other fields. After that only tokenSource changes, under its own lock.
 type Reconciler struct {
-	// Options determines the image of snapshot Jobs and the certificate reloader.
+	// Options determines the namespaces, and the image of snapshot Jobs and the certificate reloader.
 	Options Options
 
 	client      client.Client // reads from the cache
@@ -49,6 +50,7 @@ type Reconciler struct {
 	reports     cache.Cache   // caches KMSNodeReports; does not sync without RBAC permission
 	recorder    events.EventRecorder
 	now         func() time.Time
+	startedAt   time.Time
 	tokenSource tokenSource
 	// dial opens connections to OpenBao pods.
 	dial func(ctx context.Context, network, address string) (net.Conn, error)
@@ -78,7 +80,7 @@ func (r *Reconciler) SetupWithManager(mgr manager.Manager) error {
 	r.apiReader = mgr.GetAPIReader()
 	r.reports = reports
 	r.recorder = mgr.GetEventRecorder(apply.FieldOwner)
-	r.now = time.Now
+	r.now, r.startedAt = time.Now, time.Now()
 	r.tokenSource.client = r.client
 	r.dial = (&net.Dialer{Timeout: requestTimeout}).DialContext
 	r.managerImage = func(ctx context.Context) (string, error) { return lookupManagerImage(ctx, r.apiReader, r.Options) }
@@ -96,7 +98,11 @@ func (r *Reconciler) SetupWithManager(mgr manager.Manager) error {
 	if err != nil {
 		return err
 	}
-	return b.WatchesRawSource(raftChanges).Complete(r)
+	secretChanges, err := addSecretWatch(mgr, r.Options.Namespaces)
+	if err != nil {
+		return err
+	}
+	return b.WatchesRawSource(raftChanges).WatchesRawSource(secretChanges).Complete(r)
 }
 
 // Reconcile moves one OpenBaoCluster a step toward its spec and updates its status.
@@ -115,13 +121,25 @@ func (r *Reconciler) Reconcile(ctx context.Context, req reconcile.Request) (reco
 	dependents := sc.detectCircularDependency(ctx)
 	observed, rollout, err := sc.runSteps(ctx)
 	if apierrors.IsConflict(err) { // Retry with fresh objects.
-		return reconcile.Result{RequeueAfter: pollInterval}, nil
+		c.Status = withPolicyStatus(before.Status, c.Status)
+		return reconcile.Result{RequeueAfter: pollInterval}, sc.updateStatus(ctx, before)
 	}
 	newStatusSummarizer(sc, observed, dependents, rollout.upgradeBlocked).summarize(err)
 	if err := errors.Join(err, sc.updateStatus(ctx, before)); err != nil {
 		return reconcile.Result{}, err
 	}
 	return reconcile.Result{RequeueAfter: sc.requeueAfter}, nil
+}
+
+// withPolicyStatus returns a copy of status with the results of the policy step in current. They do not
+// depend on the other steps, and losing them would bypass the retry delay.
+func withPolicyStatus(status, current v1alpha1.OpenBaoClusterStatus) v1alpha1.OpenBaoClusterStatus {
+	status = *status.DeepCopy()
+	if condition := meta.FindStatusCondition(current.Conditions, v1alpha1.ConditionPoliciesReady); condition != nil {
+		status.Policies = current.Policies
+		meta.SetStatusCondition(&status.Conditions, *condition)
+	}
+	return status
 }
 
 // updateStatus writes the status if it changed and emits the corresponding Events. A conflict

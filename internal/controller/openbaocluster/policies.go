@@ -40,9 +40,11 @@ const approvalRule = `path %s {
 // managedPolicies returns the text of each managed policy by name: the controller's policy, which
 // covers both upgrade strategies, the backup policies and one provider policy per KMS key.
 func (sc *clusterScope) managedPolicies() map[string]string {
-	policies := map[string]string{authMount: controllerPolicy, snapshotPolicyName: snapshotPolicy, caBackupMount: caBackupPolicy}
-	if keys := sc.cluster.Spec.KMSKeys; len(keys) > 0 {
-		policies[keysPolicyName] = renderKeysPolicy(keys)
+	policies := map[string]string{
+		authMount:          controllerPolicy,
+		snapshotPolicyName: snapshotPolicy,
+		caBackupMount:      caBackupPolicy,
+		keysPolicyName:     renderKeysPolicy(sc.cluster.Spec.KMSKeys),
 	}
 	for _, key := range sc.cluster.Spec.KMSKeys {
 		policies[key.MountPath+"/"+key.KeyName] = policy.Render(key.MountPath, key.KeyName)
@@ -55,7 +57,8 @@ func (sc *clusterScope) managedPolicies() map[string]string {
 func renderApprovalPolicy(policies map[string]string) string {
 	var blocks []string
 	for _, name := range slices.Sorted(maps.Keys(policies)) {
-		blocks = append(blocks, fmt.Sprintf(approvalRule, render.QuoteHCL("sys/policies/acl/"+name), render.QuoteHCL(policies[name])))
+		path := "sys/policies/acl/" + strings.ToLower(name) // OpenBao converts policy names before it authorizes a request.
+		blocks = append(blocks, fmt.Sprintf(approvalRule, render.QuoteHCL(path), render.QuoteHCL(policies[name])))
 	}
 	return strings.Join(blocks, "\n")
 }
@@ -83,7 +86,8 @@ func (r *policyReconciler) reconcile(ctx context.Context) {
 	}
 	node := r.newPolicyClient(ctx)
 	if node == nil {
-		return // The Available condition reports the cause.
+		r.markOverdueVerification()
+		return
 	}
 	desired := r.managedPolicies()
 	revision := digest(renderApprovalPolicy(desired))
@@ -115,6 +119,15 @@ func (r *policyReconciler) reconcile(ctx context.Context) {
 		r.markPolicyFailure(err)
 	}
 	c.Status.Policies = &s
+}
+
+// markOverdueVerification withdraws a result that could not be renewed for a whole interval.
+func (r *policyReconciler) markOverdueVerification() {
+	s := r.cluster.Status.Policies
+	if s != nil && s.RetryAfter == nil && s.LastVerified != nil && r.now().Sub(s.LastVerified.Time) > 2*policyVerifyInterval {
+		r.setCondition(v1alpha1.ConditionPoliciesReady, metav1.ConditionUnknown, reasonPending,
+			"The policies cannot be verified without a leader; see the Available condition.")
+	}
 }
 
 // newPolicyClient returns a client for the leader or, if the leader is unknown, for a ready voter,
@@ -151,8 +164,10 @@ func (r *policyReconciler) markPolicyFailure(err error) {
 	}
 }
 
+// policyRetryDelay treats status 400 as permanent only for a login, which OpenBao rejects that way.
 func policyRetryDelay(err error) time.Duration {
-	if isPermanentError(err) {
+	response, _ := errors.AsType[*api.ResponseError](err)
+	if isPermanentError(err) && (response.StatusCode != http.StatusBadRequest || errors.Is(err, errLoginFailed)) {
 		return policyVerifyInterval
 	}
 	return policyRetryInterval

@@ -2,11 +2,10 @@ package openbaocluster
 
 import (
 	"cmp"
+	"fmt"
 	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-
-	"github.com/baokms/baokms/api/v1alpha1"
 )
 
 // defaultProgressDeadline matches the default of spec.progressDeadlineSeconds.
@@ -51,7 +50,7 @@ func (w workloadState) lastProgressTime(c metav1.Condition) time.Time {
 	return latest
 }
 
-func (s *statusSummarizer) markStalled(c *metav1.Condition) {
-	s.markTrue(v1alpha1.ConditionDegraded, reasonProgressDeadlineExceeded,
-		"%s has made no progress for %s (%s): %s See docs/openbao/troubleshoot.md.", c.Type, s.progressDeadline(), c.Reason, c.Message)
+func (s *statusSummarizer) describeStalled(c *metav1.Condition) problem {
+	return problem{reasonProgressDeadlineExceeded, fmt.Sprintf(
+		"%s has made no progress for %s (%s): %s See docs/openbao/troubleshoot.md.", c.Type, s.progressDeadline(), c.Reason, c.Message)}
 }

@@ -75,5 +75,5 @@ func (sc *clusterScope) hasRaftChanged(ctx context.Context) (bool, error) {
 		return false, err
 	}
 	observed := newConnector(sc, tlsState{data: secret.Data}).observeRaft(ctx, workloads)
-	return observed.raft == nil || !slices.Equal(observed.members(), status.Members), nil
+	return observed.raft == nil || observed.serviceErr != nil || !slices.Equal(observed.members(), status.Members), nil
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	batchv1 "k8s.io/api/batch/v1"
@@ -16,6 +17,7 @@ import (
 	"github.com/baokms/baokms/api/v1alpha1"
 	"github.com/baokms/baokms/internal/controller/openbaocluster/drill"
 	"github.com/baokms/baokms/internal/controller/openbaocluster/render"
+	"github.com/baokms/baokms/internal/controller/openbaocluster/snapshot"
 )
 
 // Reasons of the RestoreVerified condition.
@@ -23,11 +25,16 @@ const (
 	reasonDrillSucceeded = "RestoreDrillSucceeded"
 	reasonDrillPending   = "RestoreDrillPending"
 	reasonDrillFailed    = "RestoreDrillFailed"
+	reasonDrillOverdue   = "RestoreDrillOverdue"
 )
 
 // annotationDrill on an OpenBaoCluster requests an immediate restore drill. The controller removes it
 // after creating the Job.
 const annotationDrill = "kms.baokms.io/restore-drill"
+
+// annotationExpectedBackup on a drill's Job names the last snapshot at the time of its start, which had
+// the latest version of every key.
+const annotationExpectedBackup = "kms.baokms.io/expected-backup"
 
 // drillRetryDelay is the longest delay after a failed drill.
 const drillRetryDelay = 15 * time.Minute
@@ -123,7 +130,13 @@ func (r *drillReconciler) isDrillDue() bool {
 // canStartDrill postpones a drill that would fail for a cause that another condition reports.
 func (r *drillReconciler) canStartDrill() bool {
 	return r.observed.raft != nil && r.seal != nil && r.rollout.upgradeBlocked == nil && !r.rollout.unproven &&
-		r.cluster.Status.LastSnapshot != nil && !hasSnapshotWithOldSealKey(r.cluster)
+		hasCurrentSnapshot(r.cluster) && !hasSnapshotWithOldSealKey(r.cluster)
+}
+
+// hasCurrentSnapshot reports whether the last snapshot is in the store and has every key's latest version.
+func hasCurrentSnapshot(c *v1alpha1.OpenBaoCluster) bool {
+	isPending := func(key v1alpha1.KMSKeyStatus) bool { return key.BackupPendingSince != nil }
+	return c.Status.LastSnapshot != nil && c.Status.LastSnapshot.VerifiedAt != nil && !slices.ContainsFunc(c.Status.KMSKeys, isPending)
 }
 
 // startDrill replaces the earlier Jobs with a new one. It returns a problem if OpenBao fails to encrypt
@@ -142,7 +155,9 @@ func (r *drillReconciler) startDrill(ctx context.Context) (problem string, err e
 	if err != nil {
 		return "OpenBao did not encrypt the canary: " + formatError(err), nil
 	}
-	if _, err := r.ensureJob(ctx, render.DrillJob(c, name, image, canary)); err != nil {
+	job := render.DrillJob(c, name, image, canary)
+	job.Annotations = map[string]string{annotationExpectedBackup: c.Status.LastSnapshot.File}
+	if _, err := r.ensureJob(ctx, job); err != nil {
 		return "", err
 	}
 	if c.Annotations[annotationDrill] != "" {
@@ -168,6 +183,9 @@ func (r *drillReconciler) deleteDrillJobsExcept(ctx context.Context, name string
 // recordDrill copies the result of a finished Job to the status. It returns a problem if the Job cannot
 // start.
 func (r *drillReconciler) recordDrill(ctx context.Context, job *batchv1.Job) (problem string, err error) {
+	if err := r.detectSidecarResult(ctx, job); err != nil {
+		return "", err
+	}
 	finishedAt, succeeded := jobResult(job)
 	if finishedAt.IsZero() {
 		return r.diagnoseJobStart(ctx, job)
@@ -175,6 +193,15 @@ func (r *drillReconciler) recordDrill(ctx context.Context, job *batchv1.Job) (pr
 	report, err := r.readJobReport(ctx, job)
 	if err != nil {
 		return "", err
+	}
+	expected := job.Annotations[annotationExpectedBackup]
+	if succeeded && report.File != "" && report.File < expected { // The file names of one cluster sort chronologically.
+		succeeded = false
+		report = snapshot.NewReport(report.Result, fmt.Errorf("%w: %s; the newest one is %s", snapshot.ErrNotFound, expected, report.File))
+	}
+	isUnusable := errors.Is(report.Cause(), snapshot.ErrNotFound) || errors.Is(report.Cause(), snapshot.ErrCorrupt)
+	if last := r.cluster.Status.LastSnapshot; isUnusable && last != nil && last.File == expected {
+		r.distrustLastSnapshot(formatMessage(report.Error))
 	}
 	status := cmp.Or(r.cluster.Status.RestoreDrills, &v1alpha1.RestoreDrillStatus{})
 	status.LastAttempt = v1alpha1.RestoreDrillResult{
@@ -197,6 +224,10 @@ func (r *drillReconciler) setDrillCondition(problem string) {
 	case problem != "":
 		r.markFalse(v1alpha1.ConditionRestoreVerified, reasonDrillFailed,
 			"Job %s cannot start: %s. See docs/openbao/restore-drills.md.", r.nextDrillName(), problem)
+	case isRestoreVerified(r.cluster) && r.now().Sub(last.Time.Time) > r.cluster.Spec.RestoreDrills.Interval.Duration+overdueDelay:
+		r.markFalse(v1alpha1.ConditionRestoreVerified, reasonDrillOverdue,
+			"No drill has finished since %s. Check Job %s or, if it does not exist, the other conditions; see "+
+				"docs/openbao/restore-drills.md.", last.Time.UTC().Format(time.RFC3339), r.nextDrillName())
 	case isRestoreVerified(r.cluster):
 		r.markTrue(v1alpha1.ConditionRestoreVerified, reasonDrillSucceeded,
 			"Job %s restored snapshot %s and decrypted the canary.", last.Job, last.Snapshot)
@@ -208,6 +239,6 @@ func (r *drillReconciler) setDrillCondition(problem string) {
 			"Waiting for Job %s to finish.", r.nextDrillName())
 	default:
 		r.setCondition(v1alpha1.ConditionRestoreVerified, metav1.ConditionUnknown, reasonDrillPending,
-			"The restore drill is waiting for an up-to-date leader and a snapshot under the current seal key.")
+			"The restore drill is waiting for an up-to-date leader, and for a snapshot with the current keys and seal key.")
 	}
 }

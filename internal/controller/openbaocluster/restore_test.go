@@ -122,7 +122,7 @@ func (f *backupFixture) expectInitState(pods int, initialized bool) {
 func TestRestoreRestartsPodOnceAfterLoadingBackup(t *testing.T) {
 	for wantCA, secretClusterID := range map[string]string{"saved": "", "current": backupClusterID} {
 		t.Run(wantCA+" CA", func(t *testing.T) {
-			f := newRestoreFixture(t, newCurrentCASecret(time.Now(), secretClusterID),
+			f := newRestoreFixture(t, newCurrentCASecret(secretClusterID),
 				&corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Name: "data-bao-0"}})
 			f.cluster.Spec.Init.Restore, f.initPhase = &v1alpha1.Restore{ClusterID: backupClusterID}, initNewCluster
 			f.startFirstPod("first", "temporary")

@@ -11,7 +11,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/baokms/baokms/api/v1alpha1"
-	"github.com/baokms/baokms/internal/controller/openbaocluster/certs"
 	"github.com/baokms/baokms/internal/controller/openbaocluster/decide"
 	"github.com/baokms/baokms/internal/controller/openbaocluster/render"
 )
@@ -59,7 +58,7 @@ func findRestartBlocker(c *v1alpha1.OpenBaoCluster, tls tlsState, seal *validate
 	if seal == nil {
 		return "a new pod might not unseal; see the SealReady condition"
 	}
-	if notAfter, _ := certs.ValidateServing(tls.data, render.ServerName(c), now); notAfter.IsZero() {
+	if !tls.isUsable(c, now) {
 		return "the serving certificate is unusable; see the TLSReady condition"
 	}
 	return ""

@@ -70,7 +70,7 @@ func (f *sealFixture) rollOut() {
 func (f *sealFixture) enableDrills() {
 	f.cluster.Spec.Snapshots = &v1alpha1.Snapshots{ClaimName: "backups"}
 	f.cluster.Spec.RestoreDrills = &v1alpha1.RestoreDrills{Interval: metav1.Duration{Duration: time.Hour}}
-	f.cluster.Status.LastSnapshot = &v1alpha1.SnapshotStatus{File: "1", SealKeyID: "old"}
+	f.cluster.Status.LastSnapshot = &v1alpha1.SnapshotStatus{File: "1", SealKeyID: "old", VerifiedAt: new(metav1.Now())}
 }
 
 // reconcileTwice also checks that a repeated reconciliation repeats no action.
@@ -115,11 +115,13 @@ func (f *sealFixture) finishOnlyJob(file, failure string) {
 	message, err := json.Marshal(snapshot.Report{Result: snapshot.Result{File: file}, Error: failure})
 	must.Succeed(f.t, err)
 	statuses := []corev1.ContainerStatus{{
+		Name:  job.Spec.Template.Spec.Containers[0].Name,
 		State: corev1.ContainerState{Terminated: &corev1.ContainerStateTerminated{Message: string(message)}},
 	}}
 	pod := &corev1.Pod{Status: corev1.PodStatus{ContainerStatuses: statuses}}
 	pod.Namespace, pod.Name, pod.Labels = job.Namespace, job.Name, client.MatchingLabels{batchv1.JobNameLabel: job.Name}
 	if failure != "" {
+		statuses[0].Name = job.Spec.Template.Spec.InitContainers[0].Name
 		outcome, pod.Status = batchv1.JobFailed, corev1.PodStatus{InitContainerStatuses: statuses}
 	}
 	must.Succeed(f.t, f.client.Create(f.t.Context(), pod))
@@ -130,7 +132,7 @@ func (f *sealFixture) finishOnlyJob(file, failure string) {
 func (f *sealFixture) finishSnapshot(file, sealKeyID string) {
 	f.t.Helper()
 	f.finishOnlyJob(file, "")
-	f.cluster.Status.LastSnapshot = &v1alpha1.SnapshotStatus{File: file, SealKeyID: sealKeyID}
+	f.cluster.Status.LastSnapshot = &v1alpha1.SnapshotStatus{File: file, SealKeyID: sealKeyID, VerifiedAt: new(metav1.Now())}
 }
 
 func (f *sealFixture) advanceClock(d time.Duration) {

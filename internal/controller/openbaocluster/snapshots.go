@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -32,8 +33,8 @@ func newBackupReconciler(sc *clusterScope, tls tlsState, observed observedState)
 	return &backupReconciler{clusterScope: sc, tls: tls, connector: newConnector(sc, tls), observed: observed}
 }
 
-// reconcile reports the state of the snapshots and KMS keys, and takes a snapshot if the last
-// one lacks a key version or the TLS CA. For a paused cluster, it only reports the state.
+// reconcile reports the state of the snapshots and keys, and takes a snapshot if the last one is
+// outdated. For a paused cluster, it only reports the state.
 func (r *backupReconciler) reconcile(ctx context.Context) error {
 	snapshotErr := r.reconcileSnapshots(ctx)
 	if r.observed.raft == nil || r.observed.verifyIdentity(r.observed.raft.Leader) != nil {
@@ -43,31 +44,69 @@ func (r *backupReconciler) reconcile(ctx context.Context) error {
 	if err != nil {
 		return errors.Join(snapshotErr, err)
 	}
-	pending := r.reconcileKMSKeys(ctx, leader)
-	if r.cluster.Spec.Paused {
+	c := r.cluster
+	isAcceptancePending := hasAcceptedLoss(c) // Check the stored status, because the next step changes it.
+	keys := r.reconcileKMSKeys(ctx, leader)
+	if c.Spec.Paused {
 		return snapshotErr
 	}
 	caSavedAt, caErr := r.reconcileCABackup(ctx, leader)
-	last := r.cluster.Status.LastSnapshot
-	isOutdated := last == nil || len(pending) > 0 || !last.Time.After(caSavedAt)
-	if r.cluster.Spec.Snapshots != nil && isOutdated && r.observed.hasReadyVoter() { // The Job connects through the Service.
-		err = r.reconcileAutomaticSnapshot(ctx, pending, caSavedAt)
+	switch trigger := findSnapshotTrigger(c, keys, caSavedAt, r.now()); {
+	case trigger != "" && r.observed.hasReadyVoter(): // The Job connects through the Service.
+		err = r.reconcileAutomaticSnapshot(ctx, trigger)
+	case trigger == "" && !isAcceptancePending && c.Annotations[annotationAcceptKeyLoss] != "":
+		err = r.writer.Annotate(ctx, c, annotationAcceptKeyLoss, nil)
 	}
 	return errors.Join(snapshotErr, caErr, err)
 }
 
-// reconcileAutomaticSnapshot runs a Job that backs up the pending key versions and the CA.
-func (r *backupReconciler) reconcileAutomaticSnapshot(ctx context.Context, pending []string, caSavedAt time.Time) error {
-	job, err := r.ensureRetriedSnapshotJob(ctx, r.tls, fmt.Sprint(r.cluster.Status.ClusterID, pending, caSavedAt.Unix()))
+// hasAcceptedLoss reports whether status.kmsKeys shows a loss that annotationAcceptKeyLoss covers.
+func hasAcceptedLoss(c *v1alpha1.OpenBaoCluster) bool {
+	return slices.ContainsFunc(c.Status.KMSKeys, func(key v1alpha1.KMSKeyStatus) bool {
+		return key.LostVersion > 0 && slices.Contains(listAcceptedLosses(c), keyStatusPath(key))
+	})
+}
+
+// findSnapshotTrigger returns an empty string if no snapshot is needed. Otherwise, the result identifies
+// the state to back up, and stays the same until that changes.
+func findSnapshotTrigger(c *v1alpha1.OpenBaoCluster, keys keyObservation, caSavedAt, now time.Time) string {
+	last, state := c.Status.LastSnapshot, fmt.Sprint(c.Status.ClusterID, keys.latestDigests(), caSavedAt.Unix())
+	switch {
+	case c.Spec.Snapshots == nil:
+		return ""
+	case last == nil:
+		return state
+	case findSnapshotGap(c, now) != nil:
+		return state + last.File
+	case keys.differsFrom(last), !last.Time.After(caSavedAt),
+		last.KeyLoss != nil && slices.Contains(listAcceptedLosses(c), snapshot.KeyPath(last.KeyLoss.MountPath, last.KeyLoss.KeyName)):
+		return state
+	}
+	return ""
+}
+
+// reconcileAutomaticSnapshot runs the Job for a result of findSnapshotTrigger.
+func (r *backupReconciler) reconcileAutomaticSnapshot(ctx context.Context, trigger string) error {
+	job, err := r.ensureRetriedSnapshotJob(ctx, r.tls, trigger)
 	if err != nil {
 		return err
 	}
+	finishedAt, succeeded := jobResult(job)
+	if !succeeded {
+		return nil
+	}
+	report, err := r.readJobReport(ctx, job)
+	if err != nil {
+		return err
+	}
+	if last := r.cluster.Status.LastSnapshot; last != nil && report.File != "" && report.File < last.File {
+		return r.deleteJob(ctx, job) // The keys have returned to an earlier state.
+	}
 	// A successful Job leaves a key pending if it could not read the key or its report was lost. Each
 	// retry stores another snapshot, so the delay doubles.
-	finishedAt, succeeded := jobResult(job)
 	for _, key := range r.cluster.Status.KMSKeys {
 		since := key.BackupPendingSince
-		if succeeded && since != nil && r.now().Sub(finishedAt.Time) > max(jobRetryDelay, finishedAt.Sub(since.Time)) {
+		if since != nil && r.now().Sub(finishedAt.Time) > max(jobRetryDelay, finishedAt.Sub(since.Time)) {
 			return r.deleteJob(ctx, job)
 		}
 	}
@@ -97,6 +136,7 @@ func (r *backupReconciler) reconcileSnapshots(ctx context.Context) error {
 	return errors.Join(
 		r.writer.Apply(ctx, render.SnapshotCronJob(r.tls.withEffectiveSecret(c), image, r.audience())),
 		r.reconcileSnapshotRequest(ctx),
+		r.reconcileBackupVerification(ctx, image),
 		r.reconcileSnapshotStatus(ctx),
 		r.retainSnapshotVolume(ctx),
 	)
@@ -142,6 +182,11 @@ func (r *backupReconciler) reconcileSnapshotStatus(ctx context.Context) error {
 		if err := r.recordSnapshot(ctx, job); err != nil {
 			return err
 		}
+		if isLingering(job, r.now()) && !r.cluster.Spec.Paused { // The CronJob would skip every run.
+			if err := r.deleteJob(ctx, job); err != nil {
+				return err
+			}
+		}
 		finishedAt, _ := jobResult(job)
 		if lastFinishedAt.Before(&finishedAt) || last != nil && lastFinishedAt.Equal(&finishedAt) && last.Name < job.Name {
 			last, lastFinishedAt = job, finishedAt
@@ -161,9 +206,20 @@ func (r *backupReconciler) reconcileSnapshotStatus(ctx context.Context) error {
 		r.setCondition(v1alpha1.ConditionSnapshotsReady, metav1.ConditionUnknown, reasonNoSnapshot, "No snapshot has been taken yet.")
 	}
 	if last == nil {
+		r.markSnapshotGap()
 		return nil
 	}
 	return r.setSnapshotCondition(ctx, last)
+}
+
+// markSnapshotGap reports whether the last snapshot is missing or outdated, and sets SnapshotsReady if so.
+// It keeps the error of a failed Job, which is the likely cause.
+func (r *backupReconciler) markSnapshotGap() bool {
+	gap := findSnapshotGap(r.cluster, r.now())
+	if gap != nil && !requiresIntervention[findCondition(r.cluster.Status.Conditions, v1alpha1.ConditionSnapshotsReady).Reason] {
+		r.markFalse(v1alpha1.ConditionSnapshotsReady, gap.reason, "%s", gap.message)
+	}
+	return gap != nil
 }
 
 // reconcileSnapshotJobs returns the snapshot Jobs that use the current store settings and deletes
@@ -176,6 +232,9 @@ func (r *backupReconciler) reconcileSnapshotJobs(ctx context.Context) ([]*batchv
 	var current []*batchv1.Job
 	for _, job := range jobs.Items {
 		if render.UsesCurrentStore(c, &job) {
+			if err := r.detectSidecarResult(ctx, &job); err != nil {
+				return nil, err
+			}
 			current = append(current, &job)
 		} else if !c.Spec.Paused {
 			if err := r.deleteJob(ctx, &job); err != nil {
@@ -199,18 +258,26 @@ func (r *backupReconciler) recordSnapshot(ctx context.Context, job *batchv1.Job)
 	if err != nil || !r.isCurrentBackup(location, report.File) || last != nil && report.File <= last.File {
 		return err
 	}
-	if report.Time.After(finishedAt.Time) { // A Node's fast clock must not hide later Jobs or delay alerts.
+	// A Node's wrong clock must neither hide later Jobs nor make the snapshot appear overdue.
+	if report.Time.After(finishedAt.Time) {
 		report.Time = finishedAt.Time
+	} else if report.Time.Before(job.CreationTimestamp.Time) {
+		report.Time = job.CreationTimestamp.Time
 	}
 	r.cluster.Status.LastSnapshot = &v1alpha1.SnapshotStatus{
 		Time:                metav1.NewTime(report.Time).Rfc3339Copy(),
 		Location:            location,
 		File:                report.File,
 		Size:                report.Size,
+		VerifiedAt:          &finishedAt,
 		SealKeyID:           report.SealKeyID,
 		AdditionalSealKeyID: report.AdditionalSealKeyID,
 		KeyDigests:          report.KeyDigests,
 		OtherClusterIDs:     report.OtherClusterIDs,
+	}
+	if loss := report.KeyLoss; loss != nil {
+		mount, name := snapshot.SplitKeyPath(loss.Path)
+		r.cluster.Status.LastSnapshot.KeyLoss = &v1alpha1.KeyLoss{MountPath: mount, KeyName: name, Version: loss.Version, File: loss.File}
 	}
 	return nil
 }
@@ -232,6 +299,7 @@ func (r *backupReconciler) setSnapshotCondition(ctx context.Context, job *batchv
 	case report.Error != "":
 		r.markFalse(v1alpha1.ConditionSnapshotsReady, reason, "Job %s failed to save a snapshot in %s: %s. %s. See docs/openbao/backup.md.",
 			job.Name, render.SnapshotLocation(r.cluster), formatMessage(report.Error), remedy)
+	case r.markSnapshotGap():
 	case report.File == "": // The pod was deleted, so keep the recorded outcome.
 	case previous.Status == metav1.ConditionFalse && finishedAt.Before(&previous.LastTransitionTime):
 		// A later Job failed and has been deleted.
@@ -260,7 +328,7 @@ func explainReport(report snapshot.Report, defaultReason, defaultRemedy string) 
 		return reasonBackupsExist, "To restore the newest backup, set spec.init.restore to only its clusterID. " +
 			"To continue without its keys, set spec.init.ignoreBackupsUpTo to its name"
 	case errors.Is(cause, snapshot.ErrDiverged):
-		return reasonBackupsDiverged, "Set spec.init.restore.snapshot to the backup of the cluster that the providers used last"
+		return reasonBackupsDiverged, "Set spec.init.restore.snapshot to the backup with the key versions that the providers use"
 	case errors.Is(cause, snapshot.ErrSealKeyMissing):
 		return reasonSealKeyMissing, "Add that key to the seal Secret, and set it as spec.seal.static.previousKey"
 	case errors.Is(cause, snapshot.ErrNotFound):

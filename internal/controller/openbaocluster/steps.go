@@ -8,7 +8,7 @@ import (
 	"github.com/baokms/baokms/internal/controller/openbaocluster/decide"
 )
 
-// runSteps runs the reconciliation steps in order. From the TLS step on, errors are collected, so
+// runSteps runs the reconciliation steps in order. After the prerequisites, errors are collected, so
 // that a failed step does not block the steps that do not depend on it. It returns the latest
 // observation and the state of the rollout, which are valid even with an error.
 func (sc *clusterScope) runSteps(ctx context.Context) (observedState, rolloutState, error) {
@@ -26,15 +26,16 @@ func (sc *clusterScope) runSteps(ctx context.Context) (observedState, rolloutSta
 	if met, err := planner.reconcilePrerequisites(ctx); !met {
 		return observed, rolloutState{}, err
 	}
-	if err := sc.reconcileFinalizer(ctx, c.Spec.DeletionPolicy == v1alpha1.DeletionDeleteVolumes); err != nil {
-		return observed, rolloutState{}, err
+	errs := []error{
+		sc.reconcileFinalizer(ctx, c.Spec.DeletionPolicy == v1alpha1.DeletionDeleteVolumes),
+		sc.restoreSelectorLabels(ctx, workloads),
 	}
 
 	tls, err := newTLSReconciler(sc, workloads).reconcile(ctx)
+	errs = append(errs, err)
 	if tls.data == nil && workloads.voters == nil {
-		return observed, rolloutState{}, err // Pods cannot start without a certificate.
+		return observed, rolloutState{}, errors.Join(errs...) // Pods cannot start without a certificate.
 	}
-	errs := []error{err}
 
 	var seal *validatedSeal
 	var restartsBlocked string
@@ -46,6 +47,9 @@ func (sc *clusterScope) runSteps(ctx context.Context) (observedState, rolloutSta
 
 	plan, err := planner.reconcile(ctx)
 	errs = append(errs, err)
+	if plan.desired != nil && c.Status.Initialized {
+		plan.desired.BlockEvictions = !sc.canEvictedVoterStart(ctx, workloads, tls, seal)
+	}
 	observed, rollout, err := newWorkloadReconciler(sc, tls, plan, restartsBlocked).reconcile(ctx, workloads)
 	errs = append(errs, err, sc.reconcileStorage(ctx, observed.pvcs))
 
@@ -80,8 +84,8 @@ func needsRaftObservation(c *v1alpha1.OpenBaoCluster, observed observedState) bo
 	return observed.raft == nil && (c.Status.Upgrade == nil || c.Spec.ReconcilePolicies && observed.health == nil)
 }
 
-// reconcilePaused refreshes the status of a paused cluster and changes nothing else. It returns the
-// latest observation, which is valid even with an error.
+// reconcilePaused refreshes the status and the disruption budget of a paused cluster, and changes nothing
+// else. It returns the latest observation, which is valid even with an error.
 func (sc *clusterScope) reconcilePaused(ctx context.Context, workloads workloadState) (observedState, error) {
 	if !sc.cluster.Status.Initialized {
 		return observedState{workloadState: workloads}, nil
@@ -93,9 +97,10 @@ func (sc *clusterScope) reconcilePaused(ctx context.Context, workloads workloadS
 	observed := newConnector(sc, tls).observeRaft(ctx, workloads)
 	sc.cluster.Status.Members = observed.members()
 	sc.setRaftStatus(observed, tls, decide.Step{Converged: true}) // No change is planned while the cluster is paused.
-	_, sealErr := newSealValidator(sc, workloads).reconcile(ctx)
+	seal, sealErr := newSealValidator(sc, workloads).reconcile(ctx)
 	return observed, errors.Join(
 		sealErr,
+		sc.reconcilePausedBudget(ctx, workloads, !sc.canEvictedVoterStart(ctx, workloads, tls, seal)),
 		newPrerequisiteReconciler(sc, tls, observed).reconcile(ctx),
 		newBackupReconciler(sc, tls, observed).reconcile(ctx),
 	)

@@ -39,6 +39,9 @@ var invalidClusterSpecs = []invalidSpec{
 		"volumeMounts": []any{managertest.Fields{"name": "a", "mountPath": "/openbao/data/raft"}}}}, "spec.pods.volumeMounts[0]", celRule},
 	{"audit device without a target", withFileAudit(managertest.Fields{"filepath": "stdout"}), "spec.audit[0]", celRule},
 	{"audit file without stdout", withFileAudit(managertest.Fields{"file_path": "/audit/log"}), "spec.audit", celRule},
+	{"audit collector over TCP", managertest.Fields{"audit": []any{
+		managertest.Fields{"name": "a", "type": "socket", "options": managertest.Fields{"address": "collector:9090"}},
+	}}, "spec.audit[0]", celRule},
 	{"audit prefix", withFileAudit(managertest.Fields{"file_path": "stdout", "prefix": "a"}), "spec.audit[0].options", celRule},
 	{"raw audit log", withFileAudit(managertest.Fields{"file_path": "stdout", "log_raw": "true"}), "spec.audit[0].options", celRule},
 	{"no storage", managertest.Fields{"storage": nil}, "spec.storage", "Required value"},

@@ -163,12 +163,13 @@ func (w *Writer) upgradeManagedFields(ctx context.Context, created client.Object
 }
 
 // Owns reports whether the owner is the controller of o, or o has no controller and carries the
-// owner's label.
+// owner's label. An object that was applied by this package and has lost that label counts too.
 func (w *Writer) Owns(o client.Object) bool {
 	if controller := metav1.GetControllerOf(o); controller != nil {
 		return controller.UID == w.Owner.UID
 	}
-	return o.GetLabels()[w.LabelKey] == w.LabelValue
+	label, hasLabel := o.GetLabels()[w.LabelKey]
+	return label == w.LabelValue || !hasLabel && o.GetAnnotations()[annotationAppliedHash] != ""
 }
 
 // Merge sends fields as a JSON merge patch. It fails if the object's UID or resourceVersion differs

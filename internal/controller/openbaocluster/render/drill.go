@@ -63,7 +63,7 @@ func DrillJob(c *v1alpha1.OpenBaoCluster, name, image, canary string) *batchv1.J
 // addCurrentSeal configures the seal of a drill without the previous static key.
 func addCurrentSeal(c *v1alpha1.OpenBaoCluster, pod *corev1.PodSpec, server *corev1.Container) {
 	seal := c.Spec.Seal.DeepCopy()
-	secret := &corev1.SecretVolumeSource{SecretName: sealSecretName(c), DefaultMode: new(int32(0o440))}
+	secret := &corev1.SecretVolumeSource{SecretName: SealSecretName(c), DefaultMode: new(int32(0o440))}
 	if seal.Static != nil {
 		seal.Static.PreviousKey = ""
 		secret.Items = []corev1.KeyToPath{{Key: seal.Static.Key, Path: seal.Static.Key}}
@@ -76,7 +76,7 @@ func addCurrentSeal(c *v1alpha1.OpenBaoCluster, pod *corev1.PodSpec, server *cor
 		applyServerSettings(c, pod, server)
 	}
 	if secret.SecretName != "" {
-		addJobVolume(pod, server, "seal", mountSeal, corev1.VolumeSource{Secret: secret})
+		addJobVolume(pod, server, volumeSeal, mountSeal, corev1.VolumeSource{Secret: secret})
 	}
 	// The kubelet expands $(NAME) and $$ in arguments.
 	server.Args = append(server.Args, "--seal-config="+strings.ReplaceAll(sealStanza(*seal)+pluginConfig(c), "$", "$$"))

@@ -100,6 +100,14 @@ func selector(c *v1alpha1.OpenBaoCluster, role string) map[string]string {
 	return s
 }
 
+// NodeSelectorLabels returns the labels by which a node's pod and PVC are found.
+func NodeSelectorLabels(c *v1alpha1.OpenBaoCluster, pod string) map[string]string {
+	if _, isVoter := VoterOrdinal(c, pod); isVoter {
+		return selector(c, roleVoter)
+	}
+	return selector(c, roleReadReplica)
+}
+
 func podLabels(c *v1alpha1.OpenBaoCluster, role string) map[string]string {
 	l := Labels(c)
 	maps.Copy(l, selector(c, role))

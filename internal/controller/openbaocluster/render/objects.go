@@ -46,6 +46,8 @@ type DesiredState struct {
 	Members []string
 	// Excluded lists, in sorted order, the pods that are not serving.
 	Excluded []string
+	// BlockEvictions means that an evicted voter could not start again.
+	BlockEvictions bool
 	// ControllerNamespace is the namespace of the controller's pods.
 	ControllerNamespace string
 }
@@ -69,7 +71,7 @@ func Objects(c *v1alpha1.OpenBaoCluster, desired DesiredState) []Object {
 		newHeadlessService(c),
 		newClientService(c),
 		ServiceAccount(c),
-		newDisruptionBudget(c, desired.Excluded),
+		DisruptionBudget(c, desired),
 	}
 	return slices.Concat(
 		newServerConfigMaps(c, update, desired.LastGood), shared, newNetworkPolicies(c, desired), newStatefulSets(c, desired, update))
@@ -147,26 +149,33 @@ func ServiceAccount(c *v1alpha1.OpenBaoCluster) *corev1.ServiceAccount {
 	return account
 }
 
-// newDisruptionBudget allows evicting one voter at a time, and always allows evicting an unhealthy
-// one. A voter that is not serving uses up the budget, because Kubernetes takes the expected number
-// of pods from the StatefulSet.
-func newDisruptionBudget(c *v1alpha1.OpenBaoCluster, excluded []string) *policyv1.PodDisruptionBudget {
-	voters := &metav1.LabelSelector{MatchLabels: selector(c, roleVoter)}
-	// Selecting LabelServing would not work: Kubernetes does not recompute a budget when a pod loses
-	// a label.
-	if len(excluded) > 0 {
-		voters.MatchExpressions = []metav1.LabelSelectorRequirement{
-			{Key: appsv1.StatefulSetPodNameLabel, Operator: metav1.LabelSelectorOpNotIn, Values: excluded},
+// DisruptionBudget allows evicting one voter at a time, and always allows evicting an unhealthy one. A
+// voter that is not serving uses up the budget, because Kubernetes takes the expected number of pods
+// from the StatefulSet. With desired.BlockEvictions, it allows evicting no running voter.
+func DisruptionBudget(c *v1alpha1.OpenBaoCluster, desired DesiredState) *policyv1.PodDisruptionBudget {
+	spec := policyv1.PodDisruptionBudgetSpec{
+		MaxUnavailable:             new(intstr.FromInt32(1)),
+		Selector:                   &metav1.LabelSelector{MatchLabels: selector(c, roleVoter)},
+		UnhealthyPodEvictionPolicy: new(policyv1.AlwaysAllow),
+	}
+	switch {
+	case desired.BlockEvictions:
+		spec.MaxUnavailable, spec.UnhealthyPodEvictionPolicy = new(intstr.FromInt32(0)), new(policyv1.IfHealthyBudget)
+	case len(desired.Excluded) > 0:
+		// Selecting LabelServing would not work: Kubernetes does not recompute a budget when a pod loses
+		// a label.
+		spec.Selector.MatchExpressions = []metav1.LabelSelectorRequirement{
+			{Key: appsv1.StatefulSetPodNameLabel, Operator: metav1.LabelSelectorOpNotIn, Values: desired.Excluded},
 		}
 	}
 	return &policyv1.PodDisruptionBudget{
-		TypeMeta: metav1.TypeMeta{APIVersion: "policy/v1", Kind: "PodDisruptionBudget"}, ObjectMeta: objectMeta(c, c.Name),
-		Spec: policyv1.PodDisruptionBudgetSpec{
-			MaxUnavailable:             new(intstr.FromInt32(1)),
-			Selector:                   voters,
-			UnhealthyPodEvictionPolicy: new(policyv1.AlwaysAllow),
-		},
+		TypeMeta: metav1.TypeMeta{APIVersion: "policy/v1", Kind: "PodDisruptionBudget"}, ObjectMeta: objectMeta(c, c.Name), Spec: spec,
 	}
+}
+
+// BlocksEvictions reports whether a budget was rendered with DesiredState.BlockEvictions.
+func BlocksEvictions(budget *policyv1.PodDisruptionBudget) bool {
+	return budget.Spec.MaxUnavailable != nil && *budget.Spec.MaxUnavailable == intstr.FromInt32(0)
 }
 
 // Image returns spec.image, or the official image for spec.version.

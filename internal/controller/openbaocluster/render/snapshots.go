@@ -45,9 +45,23 @@ func SnapshotCronJob(c *v1alpha1.OpenBaoCluster, image, audience string) *batchv
 	}
 }
 
-// SnapshotJob is like SnapshotCronJob, but returns a single Job with the given name suffix.
-func SnapshotJob(c *v1alpha1.OpenBaoCluster, name, image, audience string) *batchv1.Job {
-	return newJob(c, SnapshotCronJobName(c)+"-"+name, RoleSnapshot, snapshotJobSpec(c, image, audience))
+// SnapshotJob is like SnapshotCronJob, but returns a single Job with the given name suffix. The snapshot
+// records that the lost versions of the keys at the paths in acceptedLosses are not needed.
+func SnapshotJob(c *v1alpha1.OpenBaoCluster, name, image, audience string, acceptedLosses ...string) *batchv1.Job {
+	spec := snapshotJobSpec(c, image, audience)
+	container := &spec.Template.Spec.Containers[0]
+	for _, path := range acceptedLosses {
+		container.Args = append(container.Args, "--accept-key-loss="+path)
+	}
+	return newJob(c, SnapshotCronJobName(c)+"-"+name, RoleSnapshot, spec)
+}
+
+// VerifyBackupJob returns the Job that reads a snapshot back from the store. The caller appends a suffix
+// of up to ten characters to its name.
+func VerifyBackupJob(c *v1alpha1.OpenBaoCluster, image, file string) *batchv1.Job {
+	spec := newStoreJobSpec(c, roleBackupCheck, image, "verify-backup", []string{file})
+	spec.BackoffLimit, spec.TTLSecondsAfterFinished = new(int32(0)), new(int32(300))
+	return newJob(c, c.Name+"-verify-", roleBackupCheck, spec)
 }
 
 func newJob(c *v1alpha1.OpenBaoCluster, name, role string, spec batchv1.JobSpec) *batchv1.Job {

@@ -16,6 +16,7 @@ import (
 const (
 	volumeData = "data"
 	volumeTLS  = "tls"
+	volumeSeal = "seal"
 
 	mountData       = "/openbao/data"
 	mountConfig     = "/openbao/config"
@@ -165,8 +166,8 @@ func newServerContainer(c *v1alpha1.OpenBaoCluster, role string) corev1.Containe
 		ports = append(ports, corev1.ContainerPort{Name: "metrics", ContainerPort: portMetrics, Protocol: corev1.ProtocolTCP})
 	}
 	var envFrom []corev1.EnvFromSource
-	if sealSecretName(c) != "" {
-		mounts = append(mounts, corev1.VolumeMount{Name: "seal", MountPath: mountSeal, ReadOnly: true})
+	if SealSecretName(c) != "" {
+		mounts = append(mounts, corev1.VolumeMount{Name: volumeSeal, MountPath: mountSeal, ReadOnly: true})
 	}
 	if s := c.Spec.Seal.SecretName; s != "" {
 		envFrom = []corev1.EnvFromSource{{SecretRef: &corev1.SecretEnvSource{LocalObjectReference: corev1.LocalObjectReference{Name: s}}}}
@@ -214,8 +215,8 @@ func newReloaderContainer(image string) corev1.Container {
 	}
 }
 
-// sealSecretName returns the name of the seal's Secret, or an empty string.
-func sealSecretName(c *v1alpha1.OpenBaoCluster) string {
+// SealSecretName returns the name of the seal's Secret, or an empty string.
+func SealSecretName(c *v1alpha1.OpenBaoCluster) string {
 	if s := c.Spec.Seal.Static; s != nil {
 		return s.SecretName
 	}
@@ -223,9 +224,14 @@ func sealSecretName(c *v1alpha1.OpenBaoCluster) string {
 }
 
 // MountedTLSSecret returns the name of the TLS Secret that a pod mounts, or an empty string.
-func MountedTLSSecret(pod corev1.PodSpec) string {
+func MountedTLSSecret(pod corev1.PodSpec) string { return findSecretVolume(pod, volumeTLS) }
+
+// MountedSealSecret returns the name of the seal's Secret that a pod mounts, or an empty string.
+func MountedSealSecret(pod corev1.PodSpec) string { return findSecretVolume(pod, volumeSeal) }
+
+func findSecretVolume(pod corev1.PodSpec, volume string) string {
 	for _, v := range pod.Volumes {
-		if v.Name == volumeTLS && v.Secret != nil {
+		if v.Name == volume && v.Secret != nil {
 			return v.Secret.SecretName
 		}
 	}
@@ -255,8 +261,8 @@ func podVolumes(c *v1alpha1.OpenBaoCluster, role string) []corev1.Volume {
 	if role == roleVoter {
 		volumes = append(volumes, config("initialize", InitConfigMapName(c)))
 	}
-	if s := sealSecretName(c); s != "" {
-		volumes = append(volumes, secret("seal", s))
+	if s := SealSecretName(c); s != "" {
+		volumes = append(volumes, secret(volumeSeal, s))
 	}
 	return volumes
 }

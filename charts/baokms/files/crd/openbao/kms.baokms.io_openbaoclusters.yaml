@@ -95,10 +95,11 @@ spec:
                           does not start with prefix; remove these options
                         rule: '!(''log_raw'' in self) && !(''prefix'' in self)'
                     type:
-                      description: Type is file, http or socket.
+                      description: |-
+                        Type is file or socket. A socket must use UDP, because OpenBao waits for every device before it
+                        responds to a request.
                       enum:
                       - file
-                      - http
                       - socket
                       type: string
                   required:
@@ -107,10 +108,15 @@ spec:
                   - type
                   type: object
                   x-kubernetes-validations:
-                  - message: options must contain file_path for a file device, uri
-                      for an http device or address for a socket device
-                    rule: '(self.type == ''file'' ? ''file_path'' : self.type == ''http''
-                      ? ''uri'' : ''address'') in self.options'
+                  - message: options must contain file_path for a file device or address
+                      for a socket device
+                    rule: '(self.type == ''file'' ? ''file_path'' : ''address'') in
+                      self.options'
+                  - message: 'a collector that stops responding would block every
+                      request; set socket_type: udp, or collect the output of a file
+                      device'
+                    rule: self.type != 'socket' || self.options[?'socket_type'].orValue('tcp')
+                      in ['udp', 'udp4', 'udp6']
                 maxItems: 8
                 type: array
                 x-kubernetes-list-map-keys:
@@ -3460,7 +3466,7 @@ spec:
                     default: 28
                     description: |-
                       Keep is the number of most recent snapshots to retain. Snapshots of other OpenBaoClusters and
-                      the last snapshot that contains a version of a key in kmsKeys are never deleted.
+                      the last snapshot that contains a version of a Transit key are never deleted.
                     format: int32
                     maximum: 1000
                     minimum: 1
@@ -3644,6 +3650,11 @@ spec:
             description: Status is the observed state of the cluster. Only the controller
               writes it.
             properties:
+              caBundle:
+                description: |-
+                  CABundle is the public bundle of the managed TLS CA, in PEM. If the TLS Secrets are deleted, the
+                  controller verifies the running nodes with it to recover the CA.
+                type: string
               certificates:
                 description: Certificates lists the expiry times of the serving certificate
                   and the CAs.
@@ -3758,9 +3769,9 @@ spec:
               kmsKeys:
                 description: |-
                   KMSKeys shows whether each key in spec.kmsKeys exists and is backed up, as of the last time that
-                  the key could be read.
+                  the key could be read. If snapshots are enabled, it also lists the other Transit keys.
                 items:
-                  description: KMSKeyStatus is the observed state of a key in spec.kmsKeys.
+                  description: KMSKeyStatus is the observed state of a Transit key.
                   properties:
                     backedUpVersion:
                       description: BackedUpVersion is the latest version known to
@@ -3785,13 +3796,18 @@ spec:
                       format: int64
                       type: integer
                     lostVersion:
-                      description: LostVersion is the highest version that was observed
-                        earlier, if it exceeds latestVersion.
+                      description: LostVersion is a version that was observed earlier,
+                        but is now missing or has another creation time.
                       format: int64
                       type: integer
                     mountPath:
                       description: MountPath is the mount path of the Transit secrets
                         engine.
+                      type: string
+                    versionCreated:
+                      description: |-
+                        VersionCreated is the creation time, as OpenBao reports it, of lostVersion if that is set, and
+                        otherwise of latestVersion.
                       type: string
                   required:
                   - backedUpVersion
@@ -3824,12 +3840,37 @@ spec:
                     type: string
                   keyDigests:
                     description: |-
-                      KeyDigests identifies the latest version of each KMS key in the snapshot. The values are
+                      KeyDigests identifies the latest version of each Transit key in the snapshot. The values are
                       opaque; status.kmsKeys shows the version numbers.
                     items:
                       type: string
                     type: array
                     x-kubernetes-list-type: atomic
+                  keyLoss:
+                    description: KeyLoss is present if the snapshot lacks a key version
+                      that an earlier backup has.
+                    properties:
+                      file:
+                        description: File is the newest backup that has this version,
+                          as CLUSTERID/TIMESTAMP.snap.
+                        type: string
+                      keyName:
+                        description: KeyName is the name of the Transit key.
+                        type: string
+                      mountPath:
+                        description: MountPath is the mount path of the Transit secrets
+                          engine.
+                        type: string
+                      version:
+                        description: Version is the key's highest lost version.
+                        format: int64
+                        type: integer
+                    required:
+                    - file
+                    - keyName
+                    - mountPath
+                    - version
+                    type: object
                   location:
                     description: Location identifies the bucket and prefix, or the
                       PVC.
@@ -3851,6 +3892,12 @@ spec:
                     type: integer
                   time:
                     description: Time is the time at which the snapshot started.
+                    format: date-time
+                    type: string
+                  verifiedAt:
+                    description: |-
+                      VerifiedAt is when the file was last read from the store, which is repeated every hour. It is absent
+                      if that failed, and the snapshot then no longer counts as a backup.
                     format: date-time
                     type: string
                 required:
@@ -4101,8 +4148,9 @@ spec:
                 - type
                 type: object
               selfInitialized:
-                description: SelfInitialized is true if the cluster was initialized
-                  in Self mode.
+                description: |-
+                  SelfInitialized is true if spec.init.mode was Self when the cluster was initialized, restored or
+                  started from existing volumes.
                 type: boolean
               summary:
                 description: Summary shows the healthy and desired voter counts for
