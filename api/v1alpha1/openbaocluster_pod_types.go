@@ -183,8 +183,7 @@ type Logging struct {
 
 // AuditDevice is a declarative OpenBao audit device. See https://openbao.org/docs/audit/.
 //
-// +kubebuilder:validation:XValidation:rule="(self.type == 'file' ? 'file_path' : 'address') in self.options",message="options must contain file_path for a file device or address for a socket device"
-// +kubebuilder:validation:XValidation:rule="self.type != 'socket' || self.options[?'socket_type'].orValue('tcp') in ['udp', 'udp4', 'udp6']",message="a collector that stops responding would block every request; set socket_type: udp, or collect the output of a file device"
+// +kubebuilder:validation:XValidation:rule="self.type == 'file' ? 'file_path' in self.options : 'address' in self.options && self.options[?'socket_type'].orValue('tcp') in ['udp', 'udp4', 'udp6']",message="options must contain file_path for a file device, or address and socket_type: udp for a socket device; any other collector could block every request"
 type AuditDevice struct {
 	// Name identifies the device. Its path in OpenBao is the name followed by a hash of its settings.
 	//

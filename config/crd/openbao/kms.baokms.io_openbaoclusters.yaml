@@ -108,15 +108,12 @@ spec:
                   - type
                   type: object
                   x-kubernetes-validations:
-                  - message: options must contain file_path for a file device or address
-                      for a socket device
-                    rule: '(self.type == ''file'' ? ''file_path'' : ''address'') in
-                      self.options'
-                  - message: 'a collector that stops responding would block every
-                      request; set socket_type: udp, or collect the output of a file
-                      device'
-                    rule: self.type != 'socket' || self.options[?'socket_type'].orValue('tcp')
-                      in ['udp', 'udp4', 'udp6']
+                  - message: 'options must contain file_path for a file device, or
+                      address and socket_type: udp for a socket device; any other
+                      collector could block every request'
+                    rule: 'self.type == ''file'' ? ''file_path'' in self.options :
+                      ''address'' in self.options && self.options[?''socket_type''].orValue(''tcp'')
+                      in [''udp'', ''udp4'', ''udp6'']'
                 maxItems: 8
                 type: array
                 x-kubernetes-list-map-keys:
