@@ -5,12 +5,14 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/onsi/gomega"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -71,8 +73,22 @@ func (f *managerFixture) listMigrations() string {
 // metricsAddress returns the host:port of the API server's metrics endpoint.
 func metricsAddress(a *framework.APIServer) string { return strings.TrimPrefix(a.URL(), "https://") }
 
+var lastStatusCallPattern = regexp.MustCompile(`(?m)^apiserver_envelope_encryption_key_id_hash_status_last_timestamp_seconds.*$`)
+
+// waitForNextStatusCall returns just after the API server has called the provider's Status. It caches the
+// response for 20 seconds, and therefore keeps its key for that long although the reporter reads /readyz.
+func waitForNextStatusCall(t *testing.T, a *framework.APIServer) {
+	t.Helper()
+	lastCall := func() string {
+		_, metrics, err := a.Check(t.Context(), "/metrics")
+		must.Succeed(t, err)
+		return lastStatusCallPattern.FindString(metrics)
+	}
+	poll.Eventually(t, lastCall).WithPolling(time.Second).ShouldNot(gomega.Equal(lastCall()), "waiting for a Status call")
+}
+
 // TestPlanManagedRewrite verifies that a plan waits until the API server uses the new key, which
-// takes up to a minute, and then rewrites all data with StorageVersionMigrations. A failed
+// takes up to 20 seconds, and then rewrites all data with StorageVersionMigrations. A failed
 // migration survives a manager restart and is retried only after an administrator deletes it.
 // Deleting the plan deletes its migrations.
 func TestPlanManagedRewrite(t *testing.T) {
@@ -117,6 +133,7 @@ func TestPlanManagedRewrite(t *testing.T) {
 		t.Errorf("want configuration hash %s, got API server status %+v", want, r.Status.APIServer)
 	}
 
+	waitForNextStatusCall(t, f.apiNode.APIServer)
 	f.RotateKey(2)
 	waitForStage("old key in use", v1alpha1.Settling, conditions{
 		"Converged":       isTrue("AllAgree", "version 2"),
