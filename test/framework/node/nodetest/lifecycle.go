@@ -53,7 +53,9 @@ func RunRestore(t *testing.T) {
 	c.assertRestartedServersRead(canary)
 
 	h.Run(t, "cp -a /etc/kubernetes/pki /home/admin")
+	keyLine := c.copyCredential(h)
 	c.runAsRoot(h, c.readGuide(maintenanceGuide, "clean-node"))
+	c.assertNoCredential(h, keyLine)
 	h.Run(t, "cp -a /home/admin/pki /etc/kubernetes; rm -r /etc/kubernetes/openbao-kms\n"+c.formatRestoreCommand(h))
 	c.run("ssh cp-1 sudo kubectl baokms install - < workload-a/cp-1.tar")
 	h.writeKubeadmConfig(t, c.workstation.Run(t, "tar -xOf ~/work/workload-a/cp-1.tar kubeadm-apiserver.yaml")+
