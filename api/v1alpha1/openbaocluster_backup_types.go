@@ -44,6 +44,11 @@ type Snapshots struct {
 	//
 	// +optional
 	S3 *S3Store `json:"s3,omitempty"`
+	// ServiceAccount configures the ServiceAccount NAME-snapshot, whose Jobs take, check and restore
+	// backups.
+	//
+	// +optional
+	ServiceAccount ServiceAccount `json:"serviceAccount,omitzero"`
 }
 
 // S3Store is a location in an S3-compatible bucket.
@@ -75,7 +80,7 @@ type S3Store struct {
 	Region string `json:"region,omitempty"`
 	// CredentialsSecretName is the name of a Secret that contains AWS_ACCESS_KEY_ID,
 	// AWS_SECRET_ACCESS_KEY and optionally AWS_SESSION_TOKEN. If it is unset, the Jobs use the AWS
-	// workload identity of the cluster's ServiceAccount.
+	// workload identity of their ServiceAccount.
 	//
 	// +optional
 	// +kubebuilder:validation:MinLength=1

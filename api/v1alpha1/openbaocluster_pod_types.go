@@ -146,7 +146,7 @@ type Volume struct {
 	Image *corev1.ImageVolumeSource `json:"image,omitempty"`
 }
 
-// ServiceAccount configures the metadata of a cluster's ServiceAccount.
+// ServiceAccount configures the metadata of one of a cluster's ServiceAccounts.
 type ServiceAccount struct {
 	// Labels are added to the ServiceAccount. The controller's labels take precedence.
 	//

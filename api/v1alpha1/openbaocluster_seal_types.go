@@ -57,6 +57,11 @@ type RestoreDrills struct {
 	// +listType=atomic
 	// +kubebuilder:validation:MaxItems=20
 	Egress []networkingv1.NetworkPolicyEgressRule `json:"egress,omitempty"`
+	// ServiceAccount configures the ServiceAccount NAME-drill. With workload identity, it needs to read
+	// the backup store and to use the seal.
+	//
+	// +optional
+	ServiceAccount ServiceAccount `json:"serviceAccount,omitzero"`
 }
 
 // RestoreDrillStatus holds the results of restore drills.

@@ -115,8 +115,8 @@ type OpenBaoClusterSpec struct {
 	// +optional
 	// +kubebuilder:default:={}
 	Pods Pods `json:"pods,omitzero"`
-	// ServiceAccount configures the ServiceAccount of the OpenBao pods and Jobs, which has the name
-	// of the cluster.
+	// ServiceAccount configures the ServiceAccount of the OpenBao pods, which has the name of the
+	// cluster. Jobs have their own accounts.
 	//
 	// +optional
 	ServiceAccount ServiceAccount `json:"serviceAccount,omitzero"`

@@ -14,7 +14,8 @@ import (
 
 // freeFormFields matches the fields that accept user-defined keys.
 var freeFormFields = regexp.MustCompile(`^\.spec\.(nodes\.selector\.matchLabels|service\.annotations|pods\.nodeSelector|` +
-	`(pods|serviceAccount)\.(labels|annotations)|pods\..*\.(matchLabels|volumeAttributes|userAnnotations)|audit\[\]\.options|` +
+	`(pods|(snapshots\.|restoreDrills\.)?serviceAccount)\.(labels|annotations)|` +
+	`pods\..*\.(matchLabels|volumeAttributes|userAnnotations)|audit\[\]\.options|` +
 	`pods\.resources\.(limits|requests)|init\.requests\[\]\.data|(networkPolicy|restoreDrills)\..*\.matchLabels)$|` +
 	`^\.status\.seal\.fingerprints$`)
 

@@ -36,7 +36,7 @@ The exit code is 5 if the controller cannot start or loses its Lease.`,
 	flags := addProcessFlags(cmd, openbaocluster.LeaseName, openbaoNamespace, ":8085", ":8444")
 	namespaces := cmd.Flags().StringArray("watch-namespace", nil, "`namespace` to watch; can be repeated (default the Lease's namespace)")
 	image := cmd.Flags().String("manager-image", "",
-		"manager `image` for snapshot Jobs and for the sidecar of OpenBao before 2.7.0 (default this pod's image)")
+		"manager `image` for the OpenBao pods and Jobs (default this pod's image)")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		o, config, err := flags.buildOptions(a)
 		if err != nil {
@@ -53,8 +53,8 @@ The exit code is 5 if the controller cannot start or loses its Lease.`,
 		run := func() error { return openbaocluster.Run(cmd.Context(), config, options) }
 		return runAndLog(o.Logger, "manager", run, "namespaces", options.Namespaces)
 	}
-	cli.AddGroup(cmd, "Job and Sidecar", a.reloadCommand(), a.snapshotCommand(), a.verifyBackupCommand(), a.checkBackupsCommand(),
-		a.restoreCommand(), a.prepareDrillCommand(), a.drillCommand())
+	cli.AddGroup(cmd, "Pod and Job", a.prepareServerCommand(), a.serverCommand(), a.reloadCommand(), a.snapshotCommand(),
+		a.verifyBackupCommand(), a.checkBackupsCommand(), a.restoreCommand(), a.prepareDrillCommand(), a.drillCommand())
 	return cmd
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/baokms/baokms/internal/cli"
 	"github.com/baokms/baokms/internal/controller/openbaocluster/drill"
+	"github.com/baokms/baokms/internal/controller/openbaocluster/launcher"
 	"github.com/baokms/baokms/internal/controller/openbaocluster/snapshot"
 )
 
@@ -36,7 +37,7 @@ It prints the outcome as JSON.`,
 			return cli.UsageError("--openbao-cluster-id and --work-dir are required")
 		}
 		return a.runStoreJob(storeOptions, func(store snapshot.Store) (snapshot.Result, error) {
-			if err := drill.CopyExecutable(*dir); err != nil {
+			if err := launcher.CopyExecutable(*dir); err != nil {
 				return snapshot.Result{}, err
 			}
 			return drill.Prepare(cmd.Context(), store, *clusterID, *owner, *dir)

@@ -3351,6 +3351,24 @@ spec:
                         24h
                       rule: self.matches('^([0-9]{1,6}(h|m|s)){1,3}$') && duration(self)
                         >= duration('1m')
+                  serviceAccount:
+                    description: |-
+                      ServiceAccount configures the ServiceAccount NAME-drill. With workload identity, it needs to read
+                      the backup store and to use the seal.
+                    properties:
+                      annotations:
+                        additionalProperties:
+                          type: string
+                        description: Annotations are added to the ServiceAccount,
+                          for example to assign a cloud identity.
+                        type: object
+                      labels:
+                        additionalProperties:
+                          type: string
+                        description: Labels are added to the ServiceAccount. The controller's
+                          labels take precedence.
+                        type: object
+                    type: object
                 type: object
               seal:
                 description: Seal configures auto-unseal.
@@ -3431,8 +3449,8 @@ spec:
                 type: object
               serviceAccount:
                 description: |-
-                  ServiceAccount configures the ServiceAccount of the OpenBao pods and Jobs, which has the name
-                  of the cluster.
+                  ServiceAccount configures the ServiceAccount of the OpenBao pods, which has the name of the
+                  cluster. Jobs have their own accounts.
                 properties:
                   annotations:
                     additionalProperties:
@@ -3497,7 +3515,7 @@ spec:
                         description: |-
                           CredentialsSecretName is the name of a Secret that contains AWS_ACCESS_KEY_ID,
                           AWS_SECRET_ACCESS_KEY and optionally AWS_SESSION_TOKEN. If it is unset, the Jobs use the AWS
-                          workload identity of the cluster's ServiceAccount.
+                          workload identity of their ServiceAccount.
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -3529,6 +3547,24 @@ spec:
                     maxLength: 100
                     minLength: 1
                     type: string
+                  serviceAccount:
+                    description: |-
+                      ServiceAccount configures the ServiceAccount NAME-snapshot, whose Jobs take, check and restore
+                      backups.
+                    properties:
+                      annotations:
+                        additionalProperties:
+                          type: string
+                        description: Annotations are added to the ServiceAccount,
+                          for example to assign a cloud identity.
+                        type: object
+                      labels:
+                        additionalProperties:
+                          type: string
+                        description: Labels are added to the ServiceAccount. The controller's
+                          labels take precedence.
+                        type: object
+                    type: object
                 type: object
                 x-kubernetes-validations:
                 - message: exactly one of snapshots.claimName and snapshots.s3 must

@@ -20,6 +20,7 @@
 //     uncached reads. Package render gives the initialize stanza to pod 0 only.
 //   - decide.Next never chooses an action that loses quorum.
 //   - Package apply writes an object only in the version whose ownership was checked.
+//   - Package launcher keeps clients from initializing a node that has yet to join.
 //   - operator_init.go protects the root token from loss and disclosure.
 package openbaocluster
 

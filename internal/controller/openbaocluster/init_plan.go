@@ -159,7 +159,7 @@ func (p *initPlanner) buildInitPlan(ctx context.Context, evidence decide.InitEvi
 			wait:    newInitWait(reasonInitializing, "Starting from existing data: %s.", detail),
 		}, nil
 	}
-	desired := &render.DesiredState{Voters: 1, InitConfig: render.EmptyInitConfig, Initializing: true}
+	desired := &render.DesiredState{Voters: 1, InitConfig: render.OperatorInitConfig, Initializing: true}
 	if !usesOperatorInit(p.cluster) {
 		requests, err := p.buildInitRequests(ctx)
 		if err != nil {

@@ -86,8 +86,12 @@ func (sc *clusterScope) buildAuthRequests(ctx context.Context) ([]render.Request
 		{Name: "baokms-controller-login", Path: "sys/auth/" + authMount, Data: map[string]any{"type": "kubernetes"}},
 		{Name: "baokms-controller-issuer", Path: "auth/" + authMount + "/config", Data: config},
 		role("baokms-controller-role", authRole, account, authMount, approvalPolicyName, keysPolicyName, caBackupMount),
-		role("baokms-snapshot-role", render.RoleSnapshot, client.ObjectKeyFromObject(sc.cluster), snapshotPolicyName, keysPolicyName),
+		role("baokms-snapshot-role", render.RoleSnapshot, sc.snapshotAccount(), snapshotPolicyName, keysPolicyName),
 	}, sc.buildBackupRequests(), drill.SetupRequests()), nil
+}
+
+func (sc *clusterScope) snapshotAccount() client.ObjectKey {
+	return client.ObjectKeyFromObject(render.SnapshotServiceAccount(sc.cluster))
 }
 
 // newRoleRequest returns the request that creates an auth role for the ServiceAccount subject.
@@ -121,7 +125,7 @@ func (sc *clusterScope) buildInitRequests(ctx context.Context) ([]render.Request
 		return nil, err
 	}
 	if sc.cluster.Spec.Init.Restore != nil {
-		role := sc.newRoleRequest("baokms-restore-role", render.RoleRestore, client.ObjectKeyFromObject(sc.cluster), restorePolicyName)
+		role := sc.newRoleRequest("baokms-restore-role", render.RoleRestore, sc.snapshotAccount(), restorePolicyName)
 		return append(requests, newPolicyRequest(restorePolicyName, restorePolicy), role), nil
 	}
 	if name := sc.cluster.Spec.Init.AdminCASecretName; name != "" {

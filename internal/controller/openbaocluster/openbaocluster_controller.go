@@ -83,7 +83,7 @@ func (r *Reconciler) SetupWithManager(mgr manager.Manager) error {
 	r.now, r.startedAt = time.Now, time.Now()
 	r.tokenSource.client = r.client
 	r.dial = (&net.Dialer{Timeout: requestTimeout}).DialContext
-	r.managerImage = func(ctx context.Context) (string, error) { return lookupManagerImage(ctx, r.apiReader, r.Options) }
+	r.managerImage = newManagerImageSource(r.apiReader, r.Options)
 
 	b := builder.ControllerManagedBy(mgr).Named("openbao").For(&v1alpha1.OpenBaoCluster{}).WithOptions(controller.Options{
 		MaxConcurrentReconciles: workers,

@@ -65,7 +65,7 @@ func (p *initPlanner) reconcileBackupCheck(ctx context.Context) (*initWait, erro
 	if err := p.retainSnapshotVolume(ctx); err != nil {
 		return nil, err
 	}
-	if err := p.writer.Apply(ctx, render.ServiceAccount(c)); err != nil {
+	if err := p.writer.Apply(ctx, render.SnapshotServiceAccount(c)); err != nil {
 		return nil, err
 	}
 	job, err := p.ensureRetriedJob(ctx, render.BackupCheckJob(c, image), "")

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"os"
 	"slices"
+	"sync/atomic"
 
 	appsv1 "k8s.io/api/apps/v1"
 	batchv1 "k8s.io/api/batch/v1"
@@ -36,8 +37,8 @@ type Options struct {
 	process.Options
 	// Namespaces lists the namespaces to watch. At least one is required.
 	Namespaces []string
-	// Image is the bao-kms-manager image for snapshot Jobs and for the certificate reloader of
-	// OpenBao before 2.7.0. It defaults to the image of the controller's own pod.
+	// Image is the bao-kms-manager image for the OpenBao pods and Jobs. It defaults to the image of
+	// the controller's own pod.
 	Image string
 }
 
@@ -111,6 +112,21 @@ func Run(ctx context.Context, config *rest.Config, o Options) error {
 	return nil
 }
 
+// newManagerImageSource returns a function that remembers the first result of lookupManagerImage.
+func newManagerImageSource(reader client.Reader, o Options) func(context.Context) (string, error) {
+	var known atomic.Pointer[string]
+	return func(ctx context.Context) (string, error) {
+		if image := known.Load(); image != nil {
+			return *image, nil
+		}
+		image, err := lookupManagerImage(ctx, reader, o)
+		if err == nil {
+			known.Store(&image)
+		}
+		return image, err
+	}
+}
+
 // lookupManagerImage returns o.Image if it is set, and otherwise the image of the controller's pod.
 func lookupManagerImage(ctx context.Context, reader client.Reader, o Options) (string, error) {
 	if o.Image != "" {
@@ -127,8 +143,8 @@ func lookupManagerImage(ctx context.Context, reader client.Reader, o Options) (s
 		return "", fmt.Errorf("reading the controller's pod: %w", err)
 	}
 	if len(pods.Items) == 0 {
-		return "", errors.New("snapshots and OpenBao before 2.7.0 require the bao-kms-manager image, but the controller " +
-			"is not running in a pod; set --manager-image")
+		return "", errors.New("the OpenBao pods require the bao-kms-manager image, but the controller is not running in a pod; " +
+			"set --manager-image")
 	}
 	containers := pods.Items[0].Spec.Containers // A service mesh may have injected a sidecar as the first container.
 	return containers[max(0, slices.IndexFunc(containers, func(c corev1.Container) bool { return c.Name == "controller" }))].Image, nil

@@ -290,7 +290,8 @@ func (r *backupReconciler) setSnapshotCondition(ctx context.Context, job *batchv
 	}
 	finishedAt, _ := jobResult(job)
 	previous := findCondition(r.cluster.Status.Conditions, v1alpha1.ConditionSnapshotsReady)
-	reason, remedy := explainReport(report, reasonSnapshotFailed, "Check the Job's log and events")
+	reason, remedy := explainReport(report, reasonSnapshotFailed, "Check the Job's log and events. If OpenBao rejected its login, "+
+		"run login.sh from ConfigMap "+render.ConfigMapName(r.cluster))
 	switch {
 	case report.Error != "" && report.File != "":
 		r.markFalse(v1alpha1.ConditionSnapshotsReady, reason,

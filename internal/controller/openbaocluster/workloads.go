@@ -75,10 +75,8 @@ func (r *workloadReconciler) reconcile(ctx context.Context, workloads workloadSt
 		return observed, rollout, err
 	}
 	effective := r.tls.withEffectiveSecret(upgrade.effective)
-	if !render.ReloadsCertificates(effective) {
-		if desired.ReloaderImage, err = r.managerImage(ctx); err != nil {
-			return observed, rollout, err
-		}
+	if desired.ManagerImage, err = r.managerImage(ctx); err != nil {
+		return observed, rollout, err
 	}
 	observed, revisions, err := r.reconcileRevisions(ctx, observed, render.NewRevision(effective, desired))
 	rollout.unproven = revisions.isUnproven()

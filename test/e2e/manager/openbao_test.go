@@ -123,8 +123,8 @@ func (f *clusterController) testCreationOrder(t *testing.T) {
 	waitForCondition(t, c, v1alpha1.ConditionInitialized, "False Initializing")
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	const want = "secrets secrets configmaps configmaps configmaps services services serviceaccounts poddisruptionbudgets " +
-		"networkpolicies networkpolicies statefulsets statefulsets"
+	const want = "secrets secrets configmaps configmaps configmaps services services " +
+		"serviceaccounts serviceaccounts serviceaccounts poddisruptionbudgets networkpolicies networkpolicies statefulsets statefulsets"
 	if got := strings.Join(f.created, " "); got != want {
 		t.Errorf("creation order:\n%s\nwant:\n%s", got, want)
 	}

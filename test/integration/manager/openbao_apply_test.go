@@ -152,13 +152,13 @@ func TestApplyWriter(t *testing.T) {
 				Pods:    v1alpha1.Pods{Resources: corev1.ResourceRequirements{Limits: corev1.ResourceList{"cpu": resource.MustParse("0.5")}}}}}
 		rec := &callRecorder{}
 		writer := rec.newWriter(c.UID)
-		for i, o := range render.Objects(c, render.DesiredState{Voters: 1, InitConfig: render.EmptyInitConfig, ReloaderImage: "x"}) {
+		for i, o := range render.Objects(c, render.DesiredState{Voters: 1, InitConfig: render.EmptyInitConfig, ManagerImage: "x"}) {
 			if err := writer.Apply(t.Context(), o); err != nil {
 				t.Fatal(err)
 			}
 			managertest.DeleteOnCleanup(t, o)
 			rec.calls = nil
-			again := render.Objects(c, render.DesiredState{Voters: 1, InitConfig: render.EmptyInitConfig, ReloaderImage: "x"})[i]
+			again := render.Objects(c, render.DesiredState{Voters: 1, InitConfig: render.EmptyInitConfig, ManagerImage: "x"})[i]
 			if err := writer.Apply(t.Context(), again); err != nil || len(rec.calls) > 0 {
 				t.Errorf("unchanged Apply of %T %s sent %s (error %v), want no requests", o, o.GetName(), rec.calls, err)
 			}

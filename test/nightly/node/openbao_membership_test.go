@@ -123,8 +123,8 @@ func testBadRollout(f *nodetest.OpenBao) {
 	f.WaitReady()
 }
 
-// testHijackedPod keeps an empty bao-0 from joining and initializes it without credentials. It also
-// changes the volume size, which the replacement volume must receive.
+// testHijackedPod keeps an empty bao-0 from joining. It cannot be initialized over the network, so the test
+// uses the pod's socket. It also changes the volume size, which the replacement volume must receive.
 func testHijackedPod(f *nodetest.OpenBao) {
 	clusterID := f.GetCluster().Status.ClusterID
 	f.RunAdaptedGuide("resize-volumes", "20Gi", "5Gi")
@@ -132,8 +132,12 @@ func testHijackedPod(f *nodetest.OpenBao) {
 service=$(kubectl get service bao -o jsonpath='{.spec.clusterIP}')
 ` + nftCommand + `"table ip join { chain prerouting { type filter hook prerouting priority -300; ip daddr $service drop; }; }"`)
 	f.RunAdaptedGuide("replace-node", "bao-1", "bao-0")
-	f.Run(`until curl --silent --fail --insecure --connect-timeout 2 --data '{}' \
-	https://$(kubectl get pod bao-0 -o jsonpath='{.status.podIP}'):8200/v1/sys/init; do sleep 1; done
+	f.Run(`request() {
+	curl --silent --insecure --connect-timeout 2 "${@:2}" https://$(kubectl get pod bao-0 -o jsonpath='{.status.podIP}'):8200/v1/sys/$1
+}
+until request health | grep '"initialized":false'; do sleep 1; done
+request init --data '{}' | grep 'has not joined'
+curl --silent --fail --unix-socket /proc/$(openbao_pid bao-0)/root/tmp/recovery.sock --data '{}' http://localhost/v1/sys/init
 ` + nftCommand + `delete table ip join
 kubectl wait --for=condition=Ready --timeout=4m pod/bao-0`)
 	waitDegraded(f, "ForeignNode", "data-bao-0")
@@ -145,7 +149,8 @@ kubectl wait --for=condition=Ready --timeout=4m pod/bao-0`)
 		paths = append(paths, request[1])
 	}
 	slices.Sort(paths)
-	if got, want := slices.Compact(paths), []string{"/v1/sys/health", "/v1/sys/init"}; !slices.Equal(got, want) {
+	// The pod's own launcher asks for the leader.
+	if got, want := slices.Compact(paths), []string{"/v1/sys/health", "/v1/sys/init", "/v1/sys/leader"}; !slices.Equal(got, want) {
 		f.T.Errorf("the hijacked pod received requests for %v, want only %v", got, want)
 	}
 	if policy := f.Run("kubectl get networkpolicy bao -o jsonpath='{.spec.podSelector}'"); !strings.Contains(policy, `["bao-1","bao-2"]`) {

@@ -212,6 +212,6 @@ func startOpenBaoController(t *testing.T, c *clustertest.Cluster) string {
 	address := testenv.Address(t)
 	testenv.Run(t, nil, testenv.Binaries(t).Manager, "openbao",
 		"--kubeconfig="+c.ServiceAccountKubeconfig(t, "baokms-openbao", "bao-kms-openbao"),
-		"--health-probe-bind-address=0", "--metrics-bind-address="+address, "--metrics-plain")
+		"--manager-image=bao-kms-manager", "--health-probe-bind-address=0", "--metrics-bind-address="+address, "--metrics-plain")
 	return address
 }

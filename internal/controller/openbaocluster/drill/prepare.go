@@ -11,7 +11,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/baokms/baokms/internal/controller/openbaocluster/render"
 	"github.com/baokms/baokms/internal/controller/openbaocluster/snapshot"
 )
 
@@ -95,25 +94,4 @@ func sanitizeSnapshot(archive io.ReadSeeker) ([]byte, error) {
 		matches := func(prefix string) bool { return strings.HasPrefix(key, prefix) }
 		return slices.ContainsFunc(included, matches) && !slices.ContainsFunc(excludedPrefixes, matches)
 	})
-}
-
-// CopyExecutable copies the running, statically linked executable to dir, so that it can run in the
-// OpenBao image.
-func CopyExecutable(dir string) error {
-	path, err := os.Executable()
-	if err != nil {
-		return err
-	}
-	source, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	defer source.Close()
-	//nolint:gosec // The file must be executable.
-	target, err := os.OpenFile(filepath.Join(dir, render.DrillExecutable), os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o700)
-	if err != nil {
-		return err
-	}
-	_, err = io.Copy(target, source)
-	return errors.Join(err, target.Close())
 }

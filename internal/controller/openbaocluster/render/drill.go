@@ -12,9 +12,6 @@ import (
 	"github.com/baokms/baokms/api/v1alpha1"
 )
 
-// DrillExecutable is the name of the manager's copy in a drill's working directory.
-const DrillExecutable = "bao-kms-manager"
-
 const (
 	roleDrill  = "restore-drill"
 	mountDrill = "/drill"
@@ -23,7 +20,8 @@ const (
 	labelDrill = "kms.baokms.io/openbao-drill"
 )
 
-// DrillName returns the name of the drills' NetworkPolicy, which is also the prefix of their Jobs.
+// DrillName returns the name of the drills' NetworkPolicy and ServiceAccount, which is also the prefix of
+// their Jobs.
 func DrillName(c *v1alpha1.OpenBaoCluster) string { return c.Name + "-drill" }
 
 // DrillJobSelector returns the labels that select a cluster's restore drill Jobs.
@@ -38,6 +36,7 @@ func DrillJob(c *v1alpha1.OpenBaoCluster, name, image, canary string) *batchv1.J
 	spec.BackoffLimit = new(int32(1))
 	spec.Template.Labels[labelDrill] = c.Name
 	pod := &spec.Template.Spec
+	pod.ServiceAccountName = DrillName(c)
 	emptyDir := corev1.VolumeSource{EmptyDir: &corev1.EmptyDirVolumeSource{}}
 
 	prepare := pod.Containers[0]
@@ -47,7 +46,7 @@ func DrillJob(c *v1alpha1.OpenBaoCluster, name, image, canary string) *batchv1.J
 	server := corev1.Container{
 		Name:            roleDrill,
 		Image:           Image(c),
-		Command:         []string{mountDrill + "/" + DrillExecutable},
+		Command:         []string{mountDrill + "/" + ManagerExecutable},
 		Args:            []string{"openbao", "drill", "--work-dir=" + mountDrill, "--canary=" + canary},
 		Resources:       c.Spec.Pods.Resources,
 		SecurityContext: containerSecurityContext(),

@@ -76,6 +76,10 @@ func renderScript(requests []Request) string {
 // EmptyInitConfig is the initialization file of a node that must not initialize a cluster.
 const EmptyInitConfig = "# Nothing to initialize.\n"
 
+// OperatorInitConfig is the initialization file of a node that must accept the controller's sys/init
+// request. With EmptyInitConfig, a node without data refuses all requests until it has joined a cluster.
+const OperatorInitConfig = "# The controller initializes this node.\n"
+
 // ErrNullValue reports a JSON null in request data. HCL 1 has no null, and OpenBao may treat a
 // substitute such as an empty string differently.
 var ErrNullValue = errors.New("null is not supported; omit the value")

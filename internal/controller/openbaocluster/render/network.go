@@ -37,8 +37,8 @@ func newNetworkPolicies(c *v1alpha1.OpenBaoCluster, desired DesiredState) []Obje
 	return []Object{newClientPolicy(c, desired.Members), newInternalPolicy(c, desired.ControllerNamespace)}
 }
 
-// newInternalPolicy isolates all pods. OpenBao cannot disable sys/init, so any client that reaches
-// an empty node can initialize it.
+// newInternalPolicy isolates all pods, including the first one of a cluster in Operator mode, which any
+// client could initialize.
 func newInternalPolicy(c *v1alpha1.OpenBaoCluster, controllerNamespace string) *networkingv1.NetworkPolicy {
 	pods := metav1.LabelSelector{MatchLabels: selector(c, "")}
 	jobs := networkingv1.NetworkPolicyPeer{PodSelector: matchLabel(LabelClient, c.Name)}

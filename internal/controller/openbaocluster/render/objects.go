@@ -25,7 +25,8 @@ const (
 type DesiredState struct {
 	// StartOrdinal and Voters are the first ordinal and the replica count of the voter StatefulSet.
 	StartOrdinal, Voters int
-	// InitConfig is the initialization file of pod 0: the result of InitStanza, or EmptyInitConfig.
+	// InitConfig is the initialization file of pod 0: the result of InitStanza, OperatorInitConfig or
+	// EmptyInitConfig.
 	InitConfig string
 	// Initializing sets AnnotationInitMarker. It is true from before the first pod is created until
 	// initialization completes.
@@ -35,9 +36,8 @@ type DesiredState struct {
 	AuthRequests []Request
 	// ApprovalPolicy is published as approval.hcl for an administrator to review and apply.
 	ApprovalPolicy string
-	// ReloaderImage is the bao-kms-manager image. It is required unless ReloadsCertificates is
-	// true.
-	ReloaderImage string
+	// ManagerImage is the bao-kms-manager image.
+	ManagerImage string
 	// LastGood, if set, provides the pod templates instead of the spec. UpdateVoters and
 	// UpdateReadReplicas override that for one StatefulSet each.
 	LastGood                         *Revision
@@ -70,7 +70,9 @@ func Objects(c *v1alpha1.OpenBaoCluster, desired DesiredState) []Object {
 		InitConfigMap(c, desired),
 		newHeadlessService(c),
 		newClientService(c),
-		ServiceAccount(c),
+		newServiceAccount(c, c.Name, c.Spec.ServiceAccount),
+		SnapshotServiceAccount(c),
+		newDrillServiceAccount(c),
 		DisruptionBudget(c, desired),
 	}
 	return slices.Concat(
@@ -137,15 +139,25 @@ func newClientService(c *v1alpha1.OpenBaoCluster) *corev1.Service {
 	return s
 }
 
-// ServiceAccount returns the account of the OpenBao pods and Jobs. A pod that needs an API token
-// must request it explicitly.
-func ServiceAccount(c *v1alpha1.OpenBaoCluster) *corev1.ServiceAccount {
+// SnapshotServiceAccount returns the account of the Jobs that take, check and restore backups. It differs
+// from that of the servers, so that neither has the other's cloud permissions.
+func SnapshotServiceAccount(c *v1alpha1.OpenBaoCluster) *corev1.ServiceAccount {
+	return newServiceAccount(c, SnapshotCronJobName(c), cmp.Or(c.Spec.Snapshots, &v1alpha1.Snapshots{}).ServiceAccount)
+}
+
+// newDrillServiceAccount returns the only account that may need both the seal and the backup store.
+func newDrillServiceAccount(c *v1alpha1.OpenBaoCluster) *corev1.ServiceAccount {
+	return newServiceAccount(c, DrillName(c), cmp.Or(c.Spec.RestoreDrills, &v1alpha1.RestoreDrills{}).ServiceAccount)
+}
+
+// newServiceAccount returns an account whose pods must request an API token explicitly.
+func newServiceAccount(c *v1alpha1.OpenBaoCluster, name string, settings v1alpha1.ServiceAccount) *corev1.ServiceAccount {
 	account := &corev1.ServiceAccount{
 		TypeMeta:                     metav1.TypeMeta{APIVersion: "v1", Kind: "ServiceAccount"},
-		ObjectMeta:                   objectMeta(c, c.Name),
+		ObjectMeta:                   objectMeta(c, name),
 		AutomountServiceAccountToken: new(false),
 	}
-	addMetadata(&account.ObjectMeta, c.Spec.ServiceAccount.Labels, c.Spec.ServiceAccount.Annotations)
+	addMetadata(&account.ObjectMeta, settings.Labels, settings.Annotations)
 	return account
 }
 

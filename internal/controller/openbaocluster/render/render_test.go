@@ -58,9 +58,10 @@ func TestObjects(t *testing.T) {
 		Initializing: true,
 		InitConfig:   mustInitStanza(t, requests),
 		AuthRequests: requests,
+		ManagerImage: "bao-kms-manager:1",
 	})))
 	goldentest.Check(t, "testdata/initialized-2.6.yaml",
-		marshalYAML(t, Objects(newCluster("2.6.2"), DesiredState{Voters: 3, InitConfig: EmptyInitConfig, ReloaderImage: "bao-kms-manager:1"})))
+		marshalYAML(t, Objects(newCluster("2.6.2"), DesiredState{Voters: 3, InitConfig: EmptyInitConfig, ManagerImage: "bao-kms-manager:1"})))
 }
 
 // Initialization, scaling and a node's role do not affect the hash and therefore cause no restarts
@@ -113,6 +114,38 @@ func TestSelectorsNeverChange(t *testing.T) {
 		}
 		if got := [2]bool{matchesLabels(selector, voters), matchesLabels(selector, readers)}; got != want {
 			t.Errorf("%T %s: matches [voters, read replicas] = %v, want %v", o, o.GetName(), got, want)
+		}
+	}
+}
+
+// A cloud identity belongs to a ServiceAccount. A shared one would let a snapshot pod use the seal, and a
+// server delete backups.
+func TestServersAndJobsHaveSeparateIdentities(t *testing.T) {
+	identity := func(role string) v1alpha1.ServiceAccount {
+		return v1alpha1.ServiceAccount{Annotations: map[string]string{"role": role}}
+	}
+	c := newCluster("2.7.2")
+	c.Spec.ServiceAccount = identity("seal")
+	c.Spec.Snapshots = &v1alpha1.Snapshots{ServiceAccount: identity("store")}
+	c.Spec.RestoreDrills = &v1alpha1.RestoreDrills{ServiceAccount: identity("drill")}
+	objects, roles := Objects(c, DesiredState{Voters: 3}), map[string]string{}
+	for _, o := range objects {
+		if _, ok := o.(*corev1.ServiceAccount); ok {
+			roles[o.GetName()] = o.GetAnnotations()["role"]
+		}
+	}
+	for want, templates := range map[string][]corev1.PodTemplateSpec{
+		"seal": {statefulSets(objects)[0].Spec.Template, statefulSets(objects)[1].Spec.Template},
+		"store": {
+			SnapshotCronJob(c, "x", "x").Spec.JobTemplate.Spec.Template, SnapshotJob(c, "now", "x", "x").Spec.Template,
+			VerifyBackupJob(c, "x", "x").Spec.Template, BackupCheckJob(c, "x").Spec.Template, RestoreJob(c, "x", "x").Spec.Template,
+		},
+		"drill": {DrillJob(c, "x", "x", "x").Spec.Template},
+	} {
+		for _, template := range templates {
+			if got := roles[template.Spec.ServiceAccountName]; got != want {
+				t.Errorf("a %s pod has the identity %q, want %q", template.Labels[labelRole], got, want)
+			}
 		}
 	}
 }

@@ -94,7 +94,7 @@ func newStoreJobSpec(c *v1alpha1.OpenBaoCluster, role, image, command string, ar
 		},
 		Spec: corev1.PodSpec{
 			RestartPolicy:                corev1.RestartPolicyNever,
-			ServiceAccountName:           c.Name,
+			ServiceAccountName:           SnapshotServiceAccount(c).Name,
 			AutomountServiceAccountToken: new(false),
 			EnableServiceLinks:           new(false),
 			Containers: []corev1.Container{{

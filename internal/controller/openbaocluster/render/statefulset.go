@@ -14,15 +14,17 @@ import (
 
 // Volume names and mount paths.
 const (
-	volumeData = "data"
-	volumeTLS  = "tls"
-	volumeSeal = "seal"
+	volumeData     = "data"
+	volumeTLS      = "tls"
+	volumeSeal     = "seal"
+	volumeLauncher = "launcher"
 
 	mountData       = "/openbao/data"
 	mountConfig     = "/openbao/config"
 	mountInitialize = "/openbao/initialize"
 	mountTLS        = "/openbao/tls"
 	mountSeal       = "/openbao/seal"
+	mountLauncher   = "/openbao/launcher"
 
 	fileConfig = "config.hcl"
 )
@@ -43,6 +45,10 @@ const (
 
 // ContainerName is the name of the OpenBao server container.
 const ContainerName = "openbao"
+
+// ManagerExecutable is the name of the manager's copy that an init container provides to a container
+// with the OpenBao image.
+const ManagerExecutable = "bao-kms-manager"
 
 // newStatefulSet returns the StatefulSet for a role. It starts pods in parallel, replaces them only
 // on deletion and retains their PVCs, because the controller orders these operations itself.
@@ -90,6 +96,7 @@ func newPodTemplate(c *v1alpha1.OpenBaoCluster, desired DesiredState, role strin
 			Annotations: map[string]string{
 				AnnotationVersion: c.Spec.Version,
 				AnnotationImage:   Image(c),
+				"kubectl.kubernetes.io/default-container": ContainerName,
 			},
 		},
 		Spec: newPodSpec(c, desired, role),
@@ -111,12 +118,13 @@ func newPodSpec(c *v1alpha1.OpenBaoCluster, desired DesiredState, role string) c
 		EnableServiceLinks:            new(false),
 		TerminationGracePeriodSeconds: new(int64(60)), // Allows a leadership transfer even on a slow disk.
 		TopologySpreadConstraints:     []corev1.TopologySpreadConstraint{newSpreadConstraint(c, role, corev1.LabelTopologyZone)},
+		InitContainers:                []corev1.Container{newLauncherContainer(c, desired.ManagerImage)},
 		Containers:                    []corev1.Container{newServerContainer(c, role)},
 		Volumes:                       podVolumes(c, role),
 	}
 	if !ReloadsCertificates(c) {
 		spec.ShareProcessNamespace = new(true)
-		spec.Containers = append(spec.Containers, newReloaderContainer(desired.ReloaderImage))
+		spec.Containers = append(spec.Containers, newReloaderContainer(desired.ManagerImage))
 	}
 	return spec
 }
@@ -139,7 +147,7 @@ func newServerContainer(c *v1alpha1.OpenBaoCluster, role string) corev1.Containe
 		return &corev1.EnvVarSource{FieldRef: &corev1.ObjectFieldSelector{APIVersion: "v1", FieldPath: name}}
 	}
 	host := PodHost(c, "$(POD_NAME)")
-	args := []string{"server", "-config=" + mountConfig + "/" + fileConfig}
+	args := []string{"openbao", "server", "--server-config=" + mountConfig + "/" + fileConfig}
 	env := []corev1.EnvVar{ // A variable can refer only to earlier variables.
 		{Name: "POD_NAME", ValueFrom: field("metadata.name")},
 		{Name: "BAO_RAFT_NODE_ID", Value: "$(POD_NAME)"},
@@ -151,9 +159,10 @@ func newServerContainer(c *v1alpha1.OpenBaoCluster, role string) corev1.Containe
 		{Name: "tmp", MountPath: "/tmp"}, // OpenBao buffers a snapshot here during a restore.
 		{Name: "config", MountPath: mountConfig, ReadOnly: true},
 		{Name: volumeTLS, MountPath: mountTLS, ReadOnly: true},
+		{Name: volumeLauncher, MountPath: mountLauncher, ReadOnly: true},
 	}
 	if role == roleVoter {
-		args = append(args, "-config="+mountInitialize+"/$(POD_NAME).hcl")
+		args = append(args, "--init-config="+mountInitialize+"/$(POD_NAME).hcl")
 		mounts = append(mounts, corev1.VolumeMount{Name: "initialize", MountPath: mountInitialize, ReadOnly: true})
 	} else {
 		env = append(env, corev1.EnvVar{Name: "BAO_RAFT_RETRY_JOIN_AS_NON_VOTER", Value: "true"})
@@ -173,7 +182,8 @@ func newServerContainer(c *v1alpha1.OpenBaoCluster, role string) corev1.Containe
 		envFrom = []corev1.EnvFromSource{{SecretRef: &corev1.SecretEnvSource{LocalObjectReference: corev1.LocalObjectReference{Name: s}}}}
 	}
 	return corev1.Container{
-		Name: ContainerName, Image: Image(c), Command: []string{"bao"}, Args: args, Env: env, EnvFrom: envFrom, Ports: ports,
+		Name: ContainerName, Image: Image(c), Command: []string{mountLauncher + "/" + ManagerExecutable}, Args: args,
+		Env: env, EnvFrom: envFrom, Ports: ports,
 		Resources: c.Spec.Pods.Resources, VolumeMounts: mounts, SecurityContext: containerSecurityContext(),
 		ReadinessProbe: newHealthProbe("standbyok=true", 5, 2),
 		// A sealed or uninitialized node is live. Restart only after five minutes without a
@@ -183,6 +193,16 @@ func newServerContainer(c *v1alpha1.OpenBaoCluster, role string) corev1.Containe
 		Lifecycle: &corev1.Lifecycle{PreStop: &corev1.LifecycleHandler{Sleep: &corev1.SleepAction{Seconds: 3}}},
 		// The controller reads self-initialization errors from the termination message.
 		TerminationMessagePolicy: corev1.TerminationMessageFallbackToLogsOnError,
+	}
+}
+
+// newLauncherContainer returns the init container that provides the server's command. It has the server's
+// resources, so that it changes neither the pod's requests nor its QoS class.
+func newLauncherContainer(c *v1alpha1.OpenBaoCluster, image string) corev1.Container {
+	return corev1.Container{
+		Name: "prepare", Image: image, Args: []string{"openbao", "prepare-server", mountLauncher},
+		VolumeMounts:    []corev1.VolumeMount{{Name: volumeLauncher, MountPath: mountLauncher}},
+		SecurityContext: containerSecurityContext(), Resources: c.Spec.Pods.Resources,
 	}
 }
 
@@ -257,6 +277,7 @@ func podVolumes(c *v1alpha1.OpenBaoCluster, role string) []corev1.Volume {
 		config("config", ServerConfigMapName(c, renderConfig(c))),
 		secret(volumeTLS, TLSSecretName(c)),
 		{Name: "tmp", VolumeSource: corev1.VolumeSource{EmptyDir: &corev1.EmptyDirVolumeSource{}}},
+		{Name: volumeLauncher, VolumeSource: corev1.VolumeSource{EmptyDir: &corev1.EmptyDirVolumeSource{}}},
 	}
 	if role == roleVoter {
 		volumes = append(volumes, config("initialize", InitConfigMapName(c)))

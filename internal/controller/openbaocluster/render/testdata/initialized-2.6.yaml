@@ -130,6 +130,28 @@ metadata:
   name: bao
   namespace: keys
 ---
+apiVersion: v1
+automountServiceAccountToken: false
+kind: ServiceAccount
+metadata:
+  labels:
+    app.kubernetes.io/managed-by: bao-kms-manager
+    app.kubernetes.io/name: openbao
+    kms.baokms.io/openbao: bao
+  name: bao-snapshot
+  namespace: keys
+---
+apiVersion: v1
+automountServiceAccountToken: false
+kind: ServiceAccount
+metadata:
+  labels:
+    app.kubernetes.io/managed-by: bao-kms-manager
+    app.kubernetes.io/name: openbao
+    kms.baokms.io/openbao: bao
+  name: bao-drill
+  namespace: keys
+---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -241,10 +263,11 @@ spec:
       annotations:
         kms.baokms.io/image: openbao/openbao:2.6.2
         kms.baokms.io/previous-seal-key: "2026"
-        kms.baokms.io/revision: c6cd607a3341b77b
+        kms.baokms.io/revision: b4b698bbc9a4a642
         kms.baokms.io/seal-key: "2027"
         kms.baokms.io/seal-type: static
         kms.baokms.io/version: 2.6.2
+        kubectl.kubernetes.io/default-container: openbao
       labels:
         app.kubernetes.io/managed-by: bao-kms-manager
         app.kubernetes.io/name: openbao
@@ -266,11 +289,12 @@ spec:
       automountServiceAccountToken: true
       containers:
       - args:
+        - openbao
         - server
-        - -config=/openbao/config/config.hcl
-        - -config=/openbao/initialize/$(POD_NAME).hcl
+        - --server-config=/openbao/config/config.hcl
+        - --init-config=/openbao/initialize/$(POD_NAME).hcl
         command:
-        - bao
+        - /openbao/launcher/bao-kms-manager
         env:
         - name: POD_NAME
           valueFrom:
@@ -331,6 +355,9 @@ spec:
         - mountPath: /openbao/tls
           name: tls
           readOnly: true
+        - mountPath: /openbao/launcher
+          name: launcher
+          readOnly: true
         - mountPath: /openbao/initialize
           name: initialize
           readOnly: true
@@ -362,6 +389,23 @@ spec:
           name: tls
           readOnly: true
       enableServiceLinks: false
+      initContainers:
+      - args:
+        - openbao
+        - prepare-server
+        - /openbao/launcher
+        image: bao-kms-manager:1
+        name: prepare
+        resources: {}
+        securityContext:
+          allowPrivilegeEscalation: false
+          capabilities:
+            drop:
+            - ALL
+          readOnlyRootFilesystem: true
+        volumeMounts:
+        - mountPath: /openbao/launcher
+          name: launcher
       securityContext:
         fsGroup: 1000
         fsGroupChangePolicy: OnRootMismatch
@@ -391,6 +435,8 @@ spec:
           secretName: bao-tls
       - emptyDir: {}
         name: tmp
+      - emptyDir: {}
+        name: launcher
       - configMap:
           name: bao-initialize
         name: initialize
@@ -449,10 +495,11 @@ spec:
       annotations:
         kms.baokms.io/image: openbao/openbao:2.6.2
         kms.baokms.io/previous-seal-key: "2026"
-        kms.baokms.io/revision: c6cd607a3341b77b
+        kms.baokms.io/revision: b4b698bbc9a4a642
         kms.baokms.io/seal-key: "2027"
         kms.baokms.io/seal-type: static
         kms.baokms.io/version: 2.6.2
+        kubectl.kubernetes.io/default-container: openbao
       labels:
         app.kubernetes.io/managed-by: bao-kms-manager
         app.kubernetes.io/name: openbao
@@ -473,10 +520,11 @@ spec:
       automountServiceAccountToken: true
       containers:
       - args:
+        - openbao
         - server
-        - -config=/openbao/config/config.hcl
+        - --server-config=/openbao/config/config.hcl
         command:
-        - bao
+        - /openbao/launcher/bao-kms-manager
         env:
         - name: POD_NAME
           valueFrom:
@@ -539,6 +587,9 @@ spec:
         - mountPath: /openbao/tls
           name: tls
           readOnly: true
+        - mountPath: /openbao/launcher
+          name: launcher
+          readOnly: true
         - mountPath: /openbao/seal
           name: seal
           readOnly: true
@@ -567,6 +618,23 @@ spec:
           name: tls
           readOnly: true
       enableServiceLinks: false
+      initContainers:
+      - args:
+        - openbao
+        - prepare-server
+        - /openbao/launcher
+        image: bao-kms-manager:1
+        name: prepare
+        resources: {}
+        securityContext:
+          allowPrivilegeEscalation: false
+          capabilities:
+            drop:
+            - ALL
+          readOnlyRootFilesystem: true
+        volumeMounts:
+        - mountPath: /openbao/launcher
+          name: launcher
       securityContext:
         fsGroup: 1000
         fsGroupChangePolicy: OnRootMismatch
@@ -596,6 +664,8 @@ spec:
           secretName: bao-tls
       - emptyDir: {}
         name: tmp
+      - emptyDir: {}
+        name: launcher
       - name: seal
         secret:
           defaultMode: 288

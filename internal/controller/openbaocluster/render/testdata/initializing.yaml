@@ -176,6 +176,28 @@ metadata:
   name: bao
   namespace: keys
 ---
+apiVersion: v1
+automountServiceAccountToken: false
+kind: ServiceAccount
+metadata:
+  labels:
+    app.kubernetes.io/managed-by: bao-kms-manager
+    app.kubernetes.io/name: openbao
+    kms.baokms.io/openbao: bao
+  name: bao-snapshot
+  namespace: keys
+---
+apiVersion: v1
+automountServiceAccountToken: false
+kind: ServiceAccount
+metadata:
+  labels:
+    app.kubernetes.io/managed-by: bao-kms-manager
+    app.kubernetes.io/name: openbao
+    kms.baokms.io/openbao: bao
+  name: bao-drill
+  namespace: keys
+---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -287,10 +309,11 @@ spec:
       annotations:
         kms.baokms.io/image: openbao/openbao:2.7.2
         kms.baokms.io/previous-seal-key: "2026"
-        kms.baokms.io/revision: 60db11b2e2d22ce6
+        kms.baokms.io/revision: 69cab7372e2ccd70
         kms.baokms.io/seal-key: "2027"
         kms.baokms.io/seal-type: static
         kms.baokms.io/version: 2.7.2
+        kubectl.kubernetes.io/default-container: openbao
       labels:
         app.kubernetes.io/managed-by: bao-kms-manager
         app.kubernetes.io/name: openbao
@@ -312,11 +335,12 @@ spec:
       automountServiceAccountToken: true
       containers:
       - args:
+        - openbao
         - server
-        - -config=/openbao/config/config.hcl
-        - -config=/openbao/initialize/$(POD_NAME).hcl
+        - --server-config=/openbao/config/config.hcl
+        - --init-config=/openbao/initialize/$(POD_NAME).hcl
         command:
-        - bao
+        - /openbao/launcher/bao-kms-manager
         env:
         - name: POD_NAME
           valueFrom:
@@ -380,6 +404,9 @@ spec:
         - mountPath: /openbao/tls
           name: tls
           readOnly: true
+        - mountPath: /openbao/launcher
+          name: launcher
+          readOnly: true
         - mountPath: /openbao/initialize
           name: initialize
           readOnly: true
@@ -387,6 +414,23 @@ spec:
           name: seal
           readOnly: true
       enableServiceLinks: false
+      initContainers:
+      - args:
+        - openbao
+        - prepare-server
+        - /openbao/launcher
+        image: bao-kms-manager:1
+        name: prepare
+        resources: {}
+        securityContext:
+          allowPrivilegeEscalation: false
+          capabilities:
+            drop:
+            - ALL
+          readOnlyRootFilesystem: true
+        volumeMounts:
+        - mountPath: /openbao/launcher
+          name: launcher
       securityContext:
         fsGroup: 1000
         fsGroupChangePolicy: OnRootMismatch
@@ -415,6 +459,8 @@ spec:
           secretName: bao-tls
       - emptyDir: {}
         name: tmp
+      - emptyDir: {}
+        name: launcher
       - configMap:
           name: bao-initialize
         name: initialize
@@ -473,10 +519,11 @@ spec:
       annotations:
         kms.baokms.io/image: openbao/openbao:2.7.2
         kms.baokms.io/previous-seal-key: "2026"
-        kms.baokms.io/revision: 60db11b2e2d22ce6
+        kms.baokms.io/revision: 69cab7372e2ccd70
         kms.baokms.io/seal-key: "2027"
         kms.baokms.io/seal-type: static
         kms.baokms.io/version: 2.7.2
+        kubectl.kubernetes.io/default-container: openbao
       labels:
         app.kubernetes.io/managed-by: bao-kms-manager
         app.kubernetes.io/name: openbao
@@ -497,10 +544,11 @@ spec:
       automountServiceAccountToken: true
       containers:
       - args:
+        - openbao
         - server
-        - -config=/openbao/config/config.hcl
+        - --server-config=/openbao/config/config.hcl
         command:
-        - bao
+        - /openbao/launcher/bao-kms-manager
         env:
         - name: POD_NAME
           valueFrom:
@@ -566,10 +614,30 @@ spec:
         - mountPath: /openbao/tls
           name: tls
           readOnly: true
+        - mountPath: /openbao/launcher
+          name: launcher
+          readOnly: true
         - mountPath: /openbao/seal
           name: seal
           readOnly: true
       enableServiceLinks: false
+      initContainers:
+      - args:
+        - openbao
+        - prepare-server
+        - /openbao/launcher
+        image: bao-kms-manager:1
+        name: prepare
+        resources: {}
+        securityContext:
+          allowPrivilegeEscalation: false
+          capabilities:
+            drop:
+            - ALL
+          readOnlyRootFilesystem: true
+        volumeMounts:
+        - mountPath: /openbao/launcher
+          name: launcher
       securityContext:
         fsGroup: 1000
         fsGroupChangePolicy: OnRootMismatch
@@ -598,6 +666,8 @@ spec:
           secretName: bao-tls
       - emptyDir: {}
         name: tmp
+      - emptyDir: {}
+        name: launcher
       - name: seal
         secret:
           defaultMode: 288
