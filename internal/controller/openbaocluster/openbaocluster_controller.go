@@ -42,7 +42,7 @@ const (
 // Reconciler reconciles OpenBaoClusters. Set Options, then call SetupWithManager, which initializes
 // the other fields. After that only tokenSource changes, under its own lock.
 type Reconciler struct {
-	// Options determines the namespaces, and the image of snapshot Jobs and the certificate reloader.
+	// Options determines the namespaces and the manager image.
 	Options Options
 
 	client      client.Client // reads from the cache
