@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -141,6 +142,23 @@ func jobResult(job *batchv1.Job) (metav1.Time, bool) {
 		}
 	}
 	return metav1.Time{}, false
+}
+
+// deleteLingeringJobs must run after the steps that read the Jobs' results. Such a Job makes the CronJob
+// skip every run, and its pod keeps the backup volume from attaching to another Node.
+func (sc *clusterScope) deleteLingeringJobs(ctx context.Context) error {
+	c, jobs := sc.cluster, &batchv1.JobList{}
+	if err := sc.client.List(ctx, jobs, client.InNamespace(c.Namespace), client.MatchingLabels{render.LabelCluster: c.Name}); err != nil {
+		return fmt.Errorf("listing Jobs: %w", err)
+	}
+	var errs []error
+	for _, job := range jobs.Items {
+		errs = append(errs, sc.detectSidecarResult(ctx, &job))
+		if isLingering(&job, sc.now()) {
+			errs = append(errs, sc.deleteJob(ctx, &job))
+		}
+	}
+	return errors.Join(errs...)
 }
 
 // isLingering reports whether a Job still has pods long after its result became known.

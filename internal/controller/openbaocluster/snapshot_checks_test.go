@@ -84,7 +84,7 @@ func TestScheduledJobOnLostNodeIsReportedAndDeleted(t *testing.T) {
 	f.expectDegraded(reasonSnapshotFailed, job.Name)
 
 	f.clock = f.clock.Add(2 * jobRetryDelay)
-	f.reconcile()
+	must.Succeed(t, f.deleteLingeringJobs(t.Context()))
 	if err := f.client.Get(t.Context(), client.ObjectKeyFromObject(job), job); !apierrors.IsNotFound(err) {
 		t.Errorf("the Job still blocks the CronJob (error: %v)", err)
 	}

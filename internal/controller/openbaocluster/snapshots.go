@@ -182,11 +182,6 @@ func (r *backupReconciler) reconcileSnapshotStatus(ctx context.Context) error {
 		if err := r.recordSnapshot(ctx, job); err != nil {
 			return err
 		}
-		if isLingering(job, r.now()) && !r.cluster.Spec.Paused { // The CronJob would skip every run.
-			if err := r.deleteJob(ctx, job); err != nil {
-				return err
-			}
-		}
 		finishedAt, _ := jobResult(job)
 		if lastFinishedAt.Before(&finishedAt) || last != nil && lastFinishedAt.Equal(&finishedAt) && last.Name < job.Name {
 			last, lastFinishedAt = job, finishedAt

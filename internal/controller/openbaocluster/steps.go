@@ -60,7 +60,7 @@ func (sc *clusterScope) runSteps(ctx context.Context) (observedState, rolloutSta
 	// The initializer may have just set status.initialized. After a step-down, the remaining steps
 	// would fail until the election is over.
 	if !c.Status.Initialized || rollout.steppedDown {
-		return observed, rollout, errors.Join(errs...)
+		return observed, rollout, errors.Join(append(errs, sc.deleteLingeringJobs(ctx))...)
 	}
 
 	if needsRaftObservation(c, observed) {
@@ -73,7 +73,7 @@ func (sc *clusterScope) runSteps(ctx context.Context) (observedState, rolloutSta
 	if seal != nil {
 		errs = append(errs, newSealReconciler(sc, tls, observed, *seal, rollout.complete).reconcile(ctx))
 	}
-	errs = append(errs, newPrerequisiteReconciler(sc, tls, observed).reconcile(ctx))
+	errs = append(errs, newPrerequisiteReconciler(sc, tls, observed).reconcile(ctx), sc.deleteLingeringJobs(ctx))
 	return observed, rollout, errors.Join(errs...)
 }
 
