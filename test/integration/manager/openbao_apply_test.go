@@ -3,6 +3,7 @@ package manager
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -19,6 +20,7 @@ import (
 	"github.com/baokms/baokms/api/v1alpha1"
 	"github.com/baokms/baokms/internal/controller/openbaocluster/apply"
 	"github.com/baokms/baokms/internal/controller/openbaocluster/render"
+	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/test/framework/managertest"
 )
 
@@ -161,6 +163,30 @@ func TestApplyWriter(t *testing.T) {
 			again := render.Objects(c, render.DesiredState{Voters: 1, InitConfig: render.EmptyInitConfig, ManagerImage: "x"})[i]
 			if err := writer.Apply(t.Context(), again); err != nil || len(rec.calls) > 0 {
 				t.Errorf("unchanged Apply of %T %s sent %s (error %v), want no requests", o, o.GetName(), rec.calls, err)
+			}
+		}
+	})
+	t.Run("additional selector entries are removed", func(t *testing.T) {
+		c := &v1alpha1.OpenBaoCluster{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "selectors", UID: "11"}}
+		c.Spec.Version, c.Spec.Seal.Static = "2.7.2", &v1alpha1.StaticSeal{SecretName: "s", Key: "1"}
+		patches := map[string]string{
+			"Service":             `{"spec": {"selector": {"misspelled": "label"}}}`,
+			"PodDisruptionBudget": `{"spec": {"selector": {"matchLabels": {"misspelled": "label"}}}}`,
+			"NetworkPolicy":       `{"spec": {"podSelector": {"matchLabels": {"misspelled": "label"}}}}`,
+		}
+		writer := (&callRecorder{}).newWriter(c.UID)
+		for _, o := range render.Objects(c, render.DesiredState{Voters: 1}) {
+			patch, hasSelector := patches[o.GetObjectKind().GroupVersionKind().Kind]
+			if !hasSelector {
+				continue
+			}
+			live, again := o.DeepCopyObject().(client.Object), o.DeepCopyObject().(client.Object)
+			must.Succeed(t, writer.Apply(t.Context(), o))
+			managertest.DeleteOnCleanup(t, o)
+			must.Succeed(t, managertest.Env.Client.Patch(t.Context(), live, client.RawPatch(types.MergePatchType, []byte(patch))))
+			must.Succeed(t, writer.Apply(t.Context(), again))
+			if current := fmt.Sprint(managertest.GetObject(t, o)); strings.Contains(current, "misspelled") {
+				t.Errorf("the selector was not repaired: %s", current)
 			}
 		}
 	})

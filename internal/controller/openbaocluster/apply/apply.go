@@ -223,7 +223,7 @@ func (w *Writer) Delete(ctx context.Context, observed client.Object, options ...
 }
 
 // isUpToDate reports whether o contains all fields of applyConfig, including its hash annotation.
-// It ignores fields added by other managers or by defaulting.
+// It ignores fields added by other managers or by defaulting, except in selectors.
 func isUpToDate(applyConfig *unstructured.Unstructured, o client.Object) bool {
 	for _, f := range o.GetManagedFields() {
 		if f.Manager == FieldOwner && f.Operation == metav1.ManagedFieldsOperationUpdate && f.Subresource == "" {
@@ -246,7 +246,7 @@ func containsFields(actual, desired any) bool {
 	case map[string]any:
 		fields, _ := actual.(map[string]any)
 		for key, value := range desired {
-			if !containsFields(fields[key], value) {
+			if !containsFields(fields[key], value) || isSelectorField(key) && !reflect.DeepEqual(fields[key], value) {
 				return false
 			}
 		}
@@ -261,6 +261,12 @@ func containsFields(actual, desired any) bool {
 		return true
 	}
 	return actual == desired
+}
+
+// isSelectorField reports whether a field holds a label selector, whose meaning changes with every
+// additional entry. Selectors are atomic, so an apply removes such entries.
+func isSelectorField(name string) bool {
+	return name == "selector" || name == "podSelector" || name == "namespaceSelector"
 }
 
 // newEmptyObject returns a zero object of the same type as o.
