@@ -42,6 +42,11 @@ func newBackupFixture(t *testing.T, objects ...client.Object) *backupFixture {
 	c := &v1alpha1.OpenBaoCluster{Status: v1alpha1.OpenBaoClusterStatus{ClusterID: backupClusterID}}
 	c.Spec.Snapshots = &v1alpha1.Snapshots{ClaimName: "backups"}
 	c.Spec.KMSKeys = []v1alpha1.KMSKey{{MountPath: "transit", KeyName: "a"}}
+	objects = append(objects, &corev1.PersistentVolumeClaim{
+		ObjectMeta: namedMeta("backups"),
+		Spec:       corev1.PersistentVolumeClaimSpec{VolumeName: "v"},
+		Status:     corev1.PersistentVolumeClaimStatus{Phase: corev1.ClaimBound},
+	})
 	// Conditions use the real time, so the clock starts in the future.
 	f := &backupFixture{testReconciliation: newTestReconciliation(t, c, objects...), t: t, clock: time.Now().Add(time.Hour)}
 	f.now = func() time.Time { return f.clock }
@@ -307,14 +312,10 @@ func TestCorrectedStoreReplacesOnlySnapshotJobs(t *testing.T) {
 }
 
 func TestSnapshotVolumeIsRetained(t *testing.T) {
-	f := newBackupFixture(t, &corev1.PersistentVolumeClaim{
-		ObjectMeta: metav1.ObjectMeta{Name: "backups", UID: "2"},
-		Spec:       corev1.PersistentVolumeClaimSpec{VolumeName: "v"},
-		Status:     corev1.PersistentVolumeClaimStatus{Phase: corev1.ClaimBound},
-	})
+	f := newBackupFixture(t)
 	f.cluster.Spec.DeletionPolicy = v1alpha1.DeletionDeleteVolumes
 	volume := &corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: "v"}, Spec: corev1.PersistentVolumeSpec{
-		ClaimRef: &corev1.ObjectReference{UID: "2"}, PersistentVolumeReclaimPolicy: corev1.PersistentVolumeReclaimDelete,
+		ClaimRef: &corev1.ObjectReference{UID: "uid-backups"}, PersistentVolumeReclaimPolicy: corev1.PersistentVolumeReclaimDelete,
 	}}
 	must.Succeed(f.t, f.client.Create(t.Context(), volume))
 	f.reconcile()

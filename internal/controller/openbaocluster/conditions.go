@@ -61,6 +61,8 @@ const (
 	reasonVolumesReady           = "VolumesReady"
 	reasonResizing               = "Resizing"
 	reasonResizeFailed           = "ResizeFailed"
+	reasonVolumeDeleted          = "VolumeDeleted"
+	reasonObjectTerminating      = "ObjectTerminating"
 )
 
 // Condition reasons of backups, restores and KMS keys.
@@ -281,6 +283,8 @@ var requiresIntervention = map[string]bool{
 	reasonOwnershipConflict:      true,
 	reasonControllerUnauthorized: true,
 	reasonResizeFailed:           true,
+	reasonVolumeDeleted:          true,
+	reasonObjectTerminating:      true,
 	reasonPoliciesNotVerified:    true,
 	reasonApprovalMissing:        true,
 	reasonSnapshotFailed:         true,

@@ -18,14 +18,15 @@ import (
 // with the DeleteVolumes policy.
 const finalizer = "kms.baokms.io/delete-volumes"
 
-// annotationConfirmDeletion confirms the deletion of a cluster that has kmsKeys. Its value must be the
-// cluster's name.
+// annotationConfirmDeletion confirms the deletion of a cluster that has kmsKeys in its spec or status.
+// Its value must be the cluster's name.
 const annotationConfirmDeletion = "kms.baokms.io/confirm-deletion"
 
 // canDeleteVolumes reports whether deleting the cluster may destroy its data. The admission policy
 // checks the same confirmation, but deleting the CRD bypasses admission.
 func canDeleteVolumes(c *v1alpha1.OpenBaoCluster) bool {
-	confirmed := len(c.Spec.KMSKeys) == 0 || c.Annotations[annotationConfirmDeletion] == c.Name
+	hasKeys := len(c.Spec.KMSKeys) > 0 || len(c.Status.KMSKeys) > 0
+	confirmed := !hasKeys || c.Annotations[annotationConfirmDeletion] == c.Name
 	return c.Spec.DeletionPolicy == v1alpha1.DeletionDeleteVolumes && confirmed
 }
 

@@ -41,6 +41,14 @@ func TestFinalizationRequiresConfirmation(t *testing.T) {
 	}
 }
 
+func TestKeysOutsideTheSpecRequireConfirmation(t *testing.T) {
+	g, c := gomega.NewWithT(t), newClusterWithKeys()
+	c.Name, c.Spec.KMSKeys = "bao", nil
+	g.Expect(canDeleteVolumes(c)).To(gomega.BeTrue())
+	c.Status.KMSKeys = []v1alpha1.KMSKeyStatus{{MountPath: "transit-kms", KeyName: "listed"}}
+	g.Expect(canDeleteVolumes(c)).To(gomega.BeFalse())
+}
+
 // Deleting the namespace removes the PVCs even if the deletion of the OpenBaoCluster is denied.
 func TestVolumesAreRetainedUntilDeletionIsConfirmed(t *testing.T) {
 	g, f := gomega.NewWithT(t), newNodeFixture(t, newClusterWithKeys())
@@ -48,7 +56,7 @@ func TestVolumesAreRetainedUntilDeletionIsConfirmed(t *testing.T) {
 	g.Expect(f.client.Update(t.Context(), f.pv)).To(gomega.Succeed())
 	f.observed.pvcs[f.pvc.Name].Status.Phase = corev1.ClaimBound
 
-	g.Expect(f.reconcileStorage(t.Context(), f.observed.pvcs)).To(gomega.Succeed())
+	g.Expect(f.reconcileStorage(t.Context(), f.observed.workloadState)).To(gomega.Succeed())
 	g.Expect(f.exists(t, f.pv)).To(gomega.BeTrue())
 	g.Expect(f.pv.Spec.PersistentVolumeReclaimPolicy).To(gomega.Equal(corev1.PersistentVolumeReclaimRetain))
 }

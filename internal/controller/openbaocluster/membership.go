@@ -156,7 +156,7 @@ func (sc *clusterScope) setRaftStatus(observed observedState, tls tlsState, step
 		sc.markTrue(v1alpha1.ConditionAvailable, reasonHasLeader, "%s is the leader.", raft.Leader)
 	} else {
 		sc.markFalse(v1alpha1.ConditionAvailable, reasonServiceUnreachable,
-			"%s is the leader, but requests through Service %s fail: %s. Check the Service's selector and endpoints; see "+
+			"%s is the leader, but requests through Service %s fail: %s. Check the Service's endpoints; see "+
 				"docs/openbao/troubleshoot.md.", raft.Leader, c.Name, formatError(observed.serviceErr))
 	}
 	if sc.markForeignPod(observed) {

@@ -198,7 +198,7 @@ func TestVolumeIsRetainedOnceBound(t *testing.T) {
 		}
 		pvc.Status.Phase = phase
 		rc.observed.pvcs = map[string]*corev1.PersistentVolumeClaim{pvc.Name: pvc}
-		if err := rc.reconcileStorage(t.Context(), rc.observed.pvcs); err != nil {
+		if err := rc.reconcileStorage(t.Context(), rc.observed.workloadState); err != nil {
 			t.Fatal(err)
 		}
 		volume.Spec.ClaimRef.UID = pvc.UID
@@ -234,7 +234,7 @@ func TestResizeFailureDoesNotBlockVolumeRetention(t *testing.T) {
 	restored := original.DeepCopy()
 	restored.Name, restored.Spec.VolumeName = "data-bao-1", "b"
 	rc := newTestReconciliation(t, c, original, restored)
-	if err := errors.Join(rc.refreshWorkloads(t.Context()), rc.reconcileStorage(t.Context(), rc.observed.pvcs)); err != nil {
+	if err := errors.Join(rc.refreshWorkloads(t.Context()), rc.reconcileStorage(t.Context(), rc.observed.workloadState)); err != nil {
 		t.Fatal(err)
 	}
 	if err := rc.client.Get(t.Context(), client.ObjectKeyFromObject(restored), restored); err != nil ||

@@ -1,6 +1,7 @@
 package openbaocluster
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -70,7 +71,8 @@ func (sc *clusterScope) checkStorageClass(ctx context.Context) (*initWait, error
 	return nil, nil
 }
 
-// prerequisiteReconciler watches the certificates and the StorageClass of an initialized cluster.
+// prerequisiteReconciler watches the certificates, the StorageClass and the terminating objects of an
+// initialized cluster.
 type prerequisiteReconciler struct {
 	*clusterScope
 	tls       tlsState
@@ -92,10 +94,11 @@ func (r *prerequisiteReconciler) reconcile(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if problem == nil {
-		problem = r.checkCAExpiry()
+	terminating, err := r.checkTerminatingObjects(ctx)
+	if err != nil {
+		return err
 	}
-	switch {
+	switch problem = cmp.Or(problem, terminating, r.checkCAExpiry()); {
 	case problem != nil:
 		r.markFalse(v1alpha1.ConditionPrerequisitesMet, problem.reason, "%s", problem.message)
 	case adminErr != nil:
@@ -103,7 +106,7 @@ func (r *prerequisiteReconciler) reconcile(ctx context.Context) error {
 			"The administrator CA cannot be read from OpenBao: %s.", formatError(adminErr))
 	default:
 		r.markTrue(v1alpha1.ConditionPrerequisitesMet, reasonPrerequisitesMet,
-			"No StorageClass is missing, and no CA in status.certificates is about to expire.")
+			"No StorageClass is missing, no object is stuck terminating, and no CA in status.certificates is about to expire.")
 	}
 	return nil
 }

@@ -169,8 +169,8 @@ func (r *backupReconciler) reconcileSnapshotRequest(ctx context.Context) error {
 	return r.writer.Annotate(ctx, c, annotationSnapshot, nil)
 }
 
-// reconcileSnapshotStatus records the most recent snapshot. It reports a Job that cannot start, or
-// otherwise the outcome of the most recently finished Job.
+// reconcileSnapshotStatus records the most recent snapshot. It reports a deleted volume or a Job
+// that cannot start, or otherwise the outcome of the most recently finished Job.
 func (r *backupReconciler) reconcileSnapshotStatus(ctx context.Context) error {
 	jobs, err := r.reconcileSnapshotJobs(ctx)
 	if err != nil {
@@ -186,6 +186,9 @@ func (r *backupReconciler) reconcileSnapshotStatus(ctx context.Context) error {
 		if lastFinishedAt.Before(&finishedAt) || last != nil && lastFinishedAt.Equal(&finishedAt) && last.Name < job.Name {
 			last, lastFinishedAt = job, finishedAt
 		}
+	}
+	if isDeleted, err := r.markDeletedSnapshotVolume(ctx); isDeleted || err != nil {
+		return err
 	}
 	for _, job := range jobs {
 		detail, err := r.diagnoseJobStart(ctx, job)

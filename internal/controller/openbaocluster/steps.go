@@ -51,7 +51,7 @@ func (sc *clusterScope) runSteps(ctx context.Context) (observedState, rolloutSta
 		plan.desired.BlockEvictions = !sc.canEvictedVoterStart(ctx, workloads, tls, seal)
 	}
 	observed, rollout, err := newWorkloadReconciler(sc, tls, plan, restartsBlocked).reconcile(ctx, workloads)
-	errs = append(errs, err, sc.reconcileStorage(ctx, observed.pvcs))
+	errs = append(errs, err, sc.reconcileStorage(ctx, observed.workloadState))
 
 	connector := newConnector(sc, tls)
 	if !c.Status.Initialized {

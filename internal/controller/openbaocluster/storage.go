@@ -26,10 +26,14 @@ const onlineResizeTimeout = 5 * time.Minute
 
 // reconcileStorage retains the PVs, expands the PVCs to spec.storage.size and sets the StorageReady
 // condition. Restarts for offline expansion are left to the membershipReconciler.
-func (sc *clusterScope) reconcileStorage(ctx context.Context, pvcs map[string]*corev1.PersistentVolumeClaim) error {
-	size, resizing, failed := sc.cluster.Spec.Storage.Size, []string{}, false
-	for _, name := range slices.Sorted(maps.Keys(pvcs)) {
-		pvc := pvcs[name]
+func (sc *clusterScope) reconcileStorage(ctx context.Context, observed workloadState) error {
+	failed, err := sc.markDeletedVolume(ctx, observed)
+	if err != nil {
+		return err
+	}
+	size, resizing := sc.cluster.Spec.Storage.Size, []string{}
+	for _, name := range slices.Sorted(maps.Keys(observed.pvcs)) {
+		pvc := observed.pvcs[name]
 		if !pvc.DeletionTimestamp.IsZero() || pvc.Status.Phase != corev1.ClaimBound {
 			continue // Only a bound PVC can be resized.
 		}
@@ -115,15 +119,13 @@ func (sc *clusterScope) retainVolume(ctx context.Context, pvc *corev1.Persistent
 
 // retainSnapshotVolume makes the snapshots on a PVC survive the deletion of the namespace.
 func (sc *clusterScope) retainSnapshotVolume(ctx context.Context) error {
-	name, pvc := sc.cluster.Spec.Snapshots.ClaimName, &corev1.PersistentVolumeClaim{}
+	name := sc.cluster.Spec.Snapshots.ClaimName
 	if name == "" {
 		return nil
 	}
-	if err := sc.apiReader.Get(ctx, objectKey(sc.cluster.Namespace, name), pvc); client.IgnoreNotFound(err) != nil {
-		return fmt.Errorf("reading PVC %s: %w", name, err)
-	}
-	if pvc.Status.Phase != corev1.ClaimBound {
-		return nil
+	pvc, err := sc.getPVC(ctx, name)
+	if pvc == nil || pvc.Status.Phase != corev1.ClaimBound {
+		return err
 	}
 	return sc.setReclaimPolicy(ctx, pvc, corev1.PersistentVolumeReclaimRetain)
 }

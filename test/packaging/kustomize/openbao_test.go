@@ -38,6 +38,7 @@ func TestOpenBaoInstallation(t *testing.T) {
 	t.Run("authors need the permissions that a spec uses", f.testAuthorPermissions)
 	t.Run("the controller changes only its volumes' reclaim policy", f.testVolumePolicy)
 	t.Run("the controller cannot edit a cluster", f.testControllerPolicy)
+	t.Run("a key outside the spec protects a cluster", f.testListedKeyProtection)
 	t.Run("uninstalling keeps the clusters", f.testUninstall)
 	t.Run("the guide removes the remaining objects", f.testBaseRemoval)
 }
@@ -156,6 +157,17 @@ func (f openbaoFixture) testControllerPolicy(t *testing.T) {
 		f.expectDenied(t, "the controller cannot", patchArgs(asController, "bao/bao", "metadata: {"+metadata+"}")...)
 	}
 	f.expectAllowed(t, patchArgs(asController, "bao/bao", "metadata: {finalizers: [kms.baokms.io/delete-volumes], annotations: null}")...)
+}
+
+func (f openbaoFixture) testListedKeyProtection(t *testing.T) {
+	f.expectAllowed(t, "patch", "bao/bao", "--type=merge", "--patch=spec: {kmsKeys: null}")
+	f.expectAllowed(t, "delete", "bao/bao", "--dry-run=server")
+	setStatus := []string{"patch", "bao/bao", "--subresource=status", "--type=merge", "--patch"}
+	const key = "{mountPath: transit-kms, keyName: listed, exists: true, latestVersion: 1, backedUpVersion: 1}"
+	f.expectAllowed(t, append(setStatus, "status: {kmsKeys: ["+key+"]}")...)
+	f.expectDenied(t, "confirm-deletion", "delete", "bao/bao")
+	f.expectAllowed(t, append(setStatus, "status: {kmsKeys: null}")...)
+	f.expectAllowed(t, "apply", "-f", openbaoSample)
 }
 
 func (f openbaoFixture) testUninstall(t *testing.T) {
