@@ -7,8 +7,9 @@ import (
 	"github.com/baokms/baokms/test/framework/node/nodetest"
 )
 
-// TestOpenBaoMistakesAsRoot makes one administrative mistake after another. After each, a client that
-// trusts only the original CA must decrypt an earlier ciphertext through the Service.
+// TestOpenBaoMistakesAsRoot makes the mistakes that TestOpenBaoSystematicMistakesAsRoot does not generate,
+// because they involve OpenBao's data, several objects or evictions. After each, a client that trusts only
+// the original CA must decrypt an earlier ciphertext through the Service.
 func TestOpenBaoMistakesAsRoot(t *testing.T) {
 	t.Parallel()
 	f := nodetest.StartOpenBao(t)
@@ -24,9 +25,7 @@ func TestOpenBaoMistakesAsRoot(t *testing.T) {
 		run  func(*nodetest.OpenBao)
 	}{
 		{"a key outside the spec is replaced", testReplacedKey},
-		{"the backups are deleted", testDeletedBackups},
 		{"the labels are removed", testRemovedLabels},
-		{"the Service selects nothing", testServiceWithoutEndpoints},
 		{"the seal key is deleted", testDeletedSealKey},
 		{"the TLS Secrets are deleted", testDeletedCA},
 		{"the TLS Secrets and the pods are deleted", testDeletedCAAndPods},
@@ -88,12 +87,6 @@ func testReplacedKey(f *nodetest.OpenBao) {
 	waitForReason(f, "KMSKeysReady", "KeysBackedUp")
 }
 
-func testDeletedBackups(f *nodetest.OpenBao) {
-	whileControllerIsStopped(f, inBackupVolume+"rm */*.snap */*.json")
-	waitForBackupOf(f, "workload-a")
-	f.Run(inBackupVolume + "gzip --test < " + f.GetCluster().Status.LastSnapshot.File)
-}
-
 func testRemovedLabels(f *nodetest.OpenBao) {
 	const count = "kubectl get pvc,pods,secrets --selector kms.baokms.io/openbao=bao -o name | wc -l"
 	objects, pods := f.Run(count), f.ListVoterPods()
@@ -102,12 +95,6 @@ func testRemovedLabels(f *nodetest.OpenBao) {
 	if current := f.ListVoterPods(); current != pods {
 		f.T.Errorf("the pods changed from\n%sto\n%s", pods, current)
 	}
-}
-
-func testServiceWithoutEndpoints(f *nodetest.OpenBao) {
-	f.Run(`kubectl patch service bao --patch '{"spec": {"selector": {"misspelled": "label"}}}'`)
-	waitForReason(f, "Available", "ServiceUnreachable")
-	f.Run(`kubectl patch service bao --patch '{"spec": {"selector": {"misspelled": null}}}'`)
 }
 
 func testDeletedSealKey(f *nodetest.OpenBao) {

@@ -53,8 +53,13 @@ func (f *OpenBao) WaitReady() {
 // GetCluster returns the "bao" cluster.
 func (f *OpenBao) GetCluster() *v1alpha1.OpenBaoCluster {
 	f.T.Helper()
+	return f.getCluster("bao")
+}
+
+func (f *OpenBao) getCluster(name string) *v1alpha1.OpenBaoCluster {
+	f.T.Helper()
 	c := &v1alpha1.OpenBaoCluster{}
-	if err := json.Unmarshal([]byte(f.Run("kubectl get openbaocluster bao -o json")), c); err != nil {
+	if err := json.Unmarshal([]byte(f.Run("kubectl get openbaocluster "+name+" -o json")), c); err != nil {
 		f.T.Fatal(err)
 	}
 	return c
