@@ -184,6 +184,7 @@ test-nightly: require-root ## Run the long variants, three nodes, soak, fuzz and
 $(NIGHTLY_SUITES) $(NIGHTLY_VARIANTS): require-root build servers tools
 $(NIGHTLY_SUITES): nightly-%:
 	$(GO_TEST_SUITE) -timeout 2h -v ./test/nightly/$*
+nightly-node: servers-nightly
 nightly-integration:
 	$(GO_TEST_SUITE) ./test/integration/...
 nightly-vault:
@@ -292,8 +293,12 @@ envtest: ## Install OpenBao, etcd, kube-apiserver and kubectl, prebuilt where po
 	@go run ./hack/servers/build openbao envtest
 
 .PHONY: servers
-servers: ## Install all test servers, and build the newest supported Kubernetes from source
+servers: ## Install the test servers, and build the newest supported Kubernetes from source
 	@go run ./hack/servers/build
+
+.PHONY: servers-nightly
+servers-nightly: ## Build kube-router and a seal plugin, which only the nightly tests need
+	@go run ./hack/servers/build kube-router seal-plugin
 
 .PHONY: tools
 tools: ## Extract Prometheus, containerd and SQL servers from Debian packages into bin/tools

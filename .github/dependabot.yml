@@ -2,7 +2,14 @@ version: 2
 updates:
   # All modules are updated in one pull request because they must agree on shared dependencies.
   - package-ecosystem: gomod
-    directories: [/, /hack/release, /hack/servers/kine, /hack/servers/kubernetes, /test/packaging]
+    directories:
+      - /
+      - /hack/release
+      - /hack/servers/kine
+      - /hack/servers/kube-router
+      - /hack/servers/kubernetes
+      - /hack/servers/seal-plugin
+      - /test/packaging
     schedule:
       interval: weekly
     groups:

@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Extracts test tools from Debian packages into bin/tools: Prometheus and promtool for the alert
-# tests, unless both are in PATH, the container runtime and SSH for the test nodes, the databases for
-# test/e2e/kine, a TPM emulator, and a registry and skopeo for hack/release. Ansible comes from PyPI.
+# tests, unless both are in PATH, the container runtime, iptables and SSH for the test nodes, the
+# databases for test/e2e/kine, a TPM emulator, and a registry and skopeo for hack/release. Ansible
+# comes from PyPI.
 # The script installs no system packages, needs no root, and prints nothing if the tools are present.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -79,6 +80,10 @@ fi
 if [ ! -d "$dir/node" ]; then
 	extract_packages "$work/node" containerd runc containernetworking-plugins nftables libnftables1 libnftnl11 busybox-static
 	mv "$work/node" "$dir/node"
+fi
+if [ ! -d "$dir/iptables" ]; then
+	extract_packages "$work/iptables" iptables ipset libipset13 libmnl0 libnftnl11 libxtables12
+	mv "$work/iptables" "$dir/iptables"
 fi
 if [ ! -d "$dir/registry" ]; then
 	update_package_lists || true

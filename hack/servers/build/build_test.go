@@ -62,7 +62,9 @@ func TestKubeVersionMatchesGoMod(t *testing.T) {
 func TestModulesUseSameDependencyVersions(t *testing.T) {
 	line := regexp.MustCompile(`(?m)^\t((?:k8s\.io|golang\.org|google\.golang\.org|github\.com/prometheus)/\S+) (v\S+)`)
 	versions := map[string]string{}
-	for _, module := range []string{"../../..", "../kubernetes", "../../../test/packaging", "../../release"} {
+	for _, module := range []string{
+		"../../..", "../kubernetes", "../kube-router", "../seal-plugin", "../../../test/packaging", "../../release",
+	} {
 		content, err := os.ReadFile(filepath.Join(module, "go.mod"))
 		if err != nil {
 			t.Fatal(err)

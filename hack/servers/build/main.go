@@ -15,6 +15,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -38,6 +39,12 @@ var components = []component{
 	{name: "kube-state-metrics", source: "kubernetes/kube-state-metrics"},
 }
 
+// nightlyComponents are installed only by name, because only the nightly tests need them.
+var nightlyComponents = []component{
+	{name: "kube-router", source: "kube-router"},
+	{name: "seal-plugin", source: "seal-plugin"},
+}
+
 // controlPlane is the newest supported control plane, which the end-to-end tests use.
 var controlPlane = component{name: "api", source: "kubernetes/api", links: []string{"etcd", "kube-apiserver", "kubectl"}}
 
@@ -50,7 +57,8 @@ func main() {
 	}
 }
 
-// run installs the named components, or all of them if names is empty. It stops at the first error.
+// run installs the named components, or all except the nightly ones if names is empty. It stops at
+// the first error.
 func run(ctx context.Context, names []string, console *console) error {
 	root, err := findRepositoryRoot()
 	if err != nil {
@@ -80,7 +88,7 @@ func selectComponents(names []string) ([]component, error) {
 	}
 	var known []string
 	byName := map[string]component{}
-	for _, c := range components {
+	for _, c := range slices.Concat(components, nightlyComponents) {
 		known = append(known, c.name)
 		byName[c.name] = c
 	}

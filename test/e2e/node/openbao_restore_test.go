@@ -23,12 +23,6 @@ import (
 	"github.com/baokms/baokms/test/framework/testenv"
 )
 
-// The bucket runs on the provider's machine, so that it outlives the management cluster.
-const (
-	bucketEndpoint    = "http://10.88.200.1:8333"
-	bucketCredentials = "export AWS_ACCESS_KEY_ID=test-access-key AWS_SECRET_ACCESS_KEY=test-secret-key\n"
-)
-
 // TestOpenBaoDisasterAsRoot rotates the seal key and the Transit key, destroys the management cluster
 // and restores OpenBao in a new one from only the bucket and the current seal key. Meanwhile, a
 // second OpenBaoCluster on each node follows the other procedures in docs/openbao/restore.md.
@@ -124,18 +118,11 @@ func (w workloadCluster) expectSecrets(t *testing.T, names ...string) {
 	}
 }
 
+// enableBucket uses the provider's machine, so that the bucket outlives the management cluster.
 func enableBucket(f *nodetest.OpenBao) {
-	f.Machine.Run(f.T, bucketCredentials+`
-		mkdir /var/lib/bucket
-		weed -logtostderr server -dir=/var/lib/bucket -ip=127.0.0.1 -master.raftHashicorp -master.electionTimeout=1s \
-			-master.volumeSizeLimitMB=16 -volume.max=100 -volume.minFreeSpace=0 -volume.port=9340 \
-			-s3 -s3.ip.bind=0.0.0.0 -s3.port.iceberg=0 > /var/log/seaweedfs.log 2>&1 &
-		until curl -s --noproxy '*' `+bucketEndpoint+`; do sleep 0.5; done
-		until weed shell -master=127.0.0.1:9333 <<< s3.bucket.list | grep backups; do
-			weed shell -master=127.0.0.1:9333 <<< 's3.bucket.create -name backups' || sleep 1
-		done`)
+	nodetest.StartBucket(f.T, f.Machine)
 	script := doctest.Code(f.T, f.Guide, "s3-credentials", "enable-s3")
-	f.Run(bucketCredentials + strings.Replace(script, "https://s3.example.net", bucketEndpoint, 1))
+	f.Run(nodetest.BucketCredentials + strings.Replace(script, "https://s3.example.net", nodetest.BucketEndpoint, 1))
 }
 
 // rotateTransitKey returns when the new version is backed up and the provider encrypts with it.
@@ -177,7 +164,7 @@ func restoreFromBucket(f *nodetest.OpenBao, lost *v1alpha1.OpenBaoCluster, sealK
 	}
 	replaceSealSecret := "kubectl delete secret bao-seal\n" +
 		strings.Replace(doctest.Code(f.T, f.Guide, "restore-seal-secret"), "2026", cluster.Spec.Seal.Static.Key, 1)
-	f.Run("kubectl delete secret bao-admins\n" + replaceSealSecret + bucketCredentials + doctest.Code(f.T, f.Guide, "s3-credentials"))
+	f.Run("kubectl delete secret bao-admins\n" + replaceSealSecret + nodetest.BucketCredentials + doctest.Code(f.T, f.Guide, "s3-credentials"))
 
 	newest := findNewestBackup(f, "bao", doctest.Code(f.T, f.Guide, "find-backups"))
 	start, wait, _ := strings.Cut(doctest.Code(f.T, f.Guide, "restore-newest"), "\nkubectl")
