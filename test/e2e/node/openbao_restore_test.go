@@ -36,6 +36,7 @@ func TestOpenBaoDisasterAsRoot(t *testing.T) {
 	f.LogIn()
 	workload := startWorkloadCluster(t, f.InstallProvider())
 	workload.writeSecret(t, "version-1")
+	makeLocalMistakes(f)
 	runConcurrently(f, "before the disaster", map[string]func(*nodetest.OpenBao){
 		"retained volumes": testRetainedVolumes,
 		"rotate both keys": func(f *nodetest.OpenBao) {
@@ -262,18 +263,58 @@ func decryptLocally(f *nodetest.OpenBao) {
 	f.Run(localClient + `until bao write transit/decrypt/a ciphertext=@local.ciphertext | grep Y2FuYXJ5; do sleep 1; done`)
 }
 
+// makeLocalMistakes runs a few cases of the systematic mistake test. The rest are in test/nightly/node.
+func makeLocalMistakes(f *nodetest.OpenBao) {
+	waitForLocalSnapshot(f, "")
+	encryptLocally(f)
+	f.Run(localClient + "bao secrets enable -path=transit-kms transit\nbao write -f transit-kms/keys/a")
+	mistakes := &nodetest.Mistakes{Cluster: "local", Client: localClient, Mount: "transit-kms", Key: "a"}
+	mistakes.Prepare(f)
+	for _, c := range []nodetest.MistakeCase{
+		{Target: "backup/newest-snapshot", Mistake: nodetest.Delete, WhileStopped: true},
+		{Target: "Service/local", Mistake: nodetest.Corrupt},
+	} {
+		if !mistakes.Run(c) {
+			f.T.FailNow()
+		}
+	}
+}
+
 // testRetainedVolumes deletes the cluster's objects, as deleting the namespace would.
 func testRetainedVolumes(f *nodetest.OpenBao) {
 	waitForLocalSnapshot(f, "")
 	encryptLocally(f)
 	f.Run(`volumes=$(kubectl get pvc data-local-0 local-snapshots -o jsonpath='{.items[*].spec.volumeName}')
+		kubectl annotate openbaocluster local kms.baokms.io/confirm-deletion=local
 		kubectl delete openbaocluster local --cascade=foreground
 		kubectl delete secret,pvc --selector kms.baokms.io/openbao=local
 		kubectl delete pvc local-snapshots
-		kubectl wait --for=jsonpath='{.status.phase}'=Released --timeout=2m pv $volumes
-		` + localGuide(f, "rebind-volumes") + "kubectl apply -f local.yaml")
+		kubectl wait --for=jsonpath='{.status.phase}'=Released --timeout=2m pv $volumes`)
+	expectDuplicateVolumeToBeRejected(f)
+	f.Run(localGuide(f, "rebind-volumes") + "kubectl apply -f local.yaml")
 	waitForLocalSnapshot(f, "")
 	decryptLocally(f)
+}
+
+// expectDuplicateVolumeToBeRejected adds the volume that a manually replaced voter leaves behind.
+func expectDuplicateVolumeToBeRejected(f *nodetest.OpenBao) {
+	f.Apply(`apiVersion: v1
+kind: PersistentVolume
+metadata: {name: an-outdated-volume}
+spec:
+  capacity: {storage: 1Gi}
+  accessModes: [ReadWriteOnce]
+  storageClassName: local
+  hostPath: {path: /outdated}
+  claimRef: {namespace: baokms-openbao, name: data-local-0, uid: replaced}
+`)
+	output := f.Run("kubectl wait --for=jsonpath='{.status.phase}'=Released --timeout=2m pv/an-outdated-volume\n(\n" +
+		localGuide(f, "rebind-volumes") + ") 2>&1 || echo failed")
+	nodetest.AssertContains(f.T, output, "failed", "baokms-openbao/data-local-0")
+	if created := f.Run("kubectl get pvc data-local-0 local-snapshots --ignore-not-found -o name"); created != "" {
+		f.T.Fatalf("the guide created %s although it could not tell the volumes apart", created)
+	}
+	f.Run("kubectl delete pv an-outdated-volume")
 }
 
 // testRepeatedDataLoss starts an empty cluster after a loss, loses that too, and restores the first.

@@ -51,7 +51,7 @@ type Mistakes struct {
 	Cluster string
 	// Client is a script that configures bao with the Service's address, the original CA and BAO_TOKEN.
 	Client string
-	// Mount and Key identify an existing Transit key.
+	// Mount and Key identify an existing Transit key whose rotation triggers a snapshot.
 	Mount, Key string
 
 	f *OpenBao
