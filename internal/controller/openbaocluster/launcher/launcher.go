@@ -70,7 +70,7 @@ func Run(ctx context.Context, o Options) error {
 	if o.InitConfigFile != "" {
 		args = append(args, "-config="+o.InitConfigFile)
 	}
-	return syscall.Exec(binary, args, os.Environ()) //nolint:gosec // The pod template supplies the arguments.
+	return syscall.Exec(binary, args, os.Environ())
 }
 
 // prepareJoin reports whether the node has yet to join, and records that on its volume. The first node
