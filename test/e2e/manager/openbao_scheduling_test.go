@@ -96,7 +96,7 @@ func startScheduler(t *testing.T) kubernetes.Interface {
 // newVoterPod returns a pod from the rendered voter template, with an emptyDir as its data volume.
 func newVoterPod(c *v1alpha1.OpenBaoCluster, ordinal int) *corev1.Pod {
 	pod := &corev1.Pod{}
-	for _, object := range render.Objects(c, render.DesiredState{Voters: 3}) {
+	for _, object := range render.Objects(c, render.DesiredState{Voters: 3, ManagerImage: "bao-kms-manager"}) {
 		if set, ok := object.(*appsv1.StatefulSet); ok && set.Name == render.VotersName(c) {
 			pod.ObjectMeta, pod.Spec = set.Spec.Template.ObjectMeta, set.Spec.Template.Spec
 		}
