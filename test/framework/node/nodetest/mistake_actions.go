@@ -80,7 +80,7 @@ func (m *Mistakes) makeMistake(mistake Mistake, t target) {
 	}
 }
 
-// patch judges the effect by the API server's response, because the controller may revert it at once.
+// patch verifies the effect in the API server's response, because the controller may revert it at once.
 func (m *Mistakes) patch(object *unstructured.Unstructured, patch string) {
 	m.f.T.Helper()
 	output := m.f.Run("kubectl patch --type=merge --patch-file=/dev/stdin " + resourceOf(object) + " <<'END'\n" + patch + "\nEND")
