@@ -23,15 +23,15 @@ import (
 // keeps serving after each of them, until the next restart or backup.
 
 // finalizerDelay is how long another controller may take to remove its finalizer.
-const finalizerDelay = 10 * time.Second
+const finalizerDelay = time.Minute
 
-// kubernetesFinalizers disappear once other objects are gone, and must not be removed by hand.
-var kubernetesFinalizers = []string{metav1.FinalizerOrphanDependents, metav1.FinalizerDeleteDependents, "kubernetes.io/pvc-protection"}
+// dependencyFinalizers disappear once other objects are gone, so they indicate no problem of their own.
+var dependencyFinalizers = []string{metav1.FinalizerOrphanDependents, metav1.FinalizerDeleteDependents, "kubernetes.io/pvc-protection"}
 
 // checkTerminatingObjects returns a problem if a finalizer holds one of the cluster's objects. A terminating
 // StatefulSet creates no pods, and a terminating Service loses its load balancer.
 func (sc *clusterScope) checkTerminatingObjects(ctx context.Context) (*initWait, error) {
-	c, now := sc.cluster, sc.now()
+	now := sc.now()
 	for _, objectType := range watchedTypes() {
 		kind, objects, err := sc.listObjects(ctx, objectType)
 		if err != nil {
@@ -39,21 +39,30 @@ func (sc *clusterScope) checkTerminatingObjects(ctx context.Context) (*initWait,
 		}
 		for _, object := range objects {
 			deletedAt := object.GetDeletionTimestamp()
-			i := slices.IndexFunc(object.GetFinalizers(), func(f string) bool { return !slices.Contains(kubernetesFinalizers, f) })
+			i := slices.IndexFunc(object.GetFinalizers(), func(f string) bool { return !slices.Contains(dependencyFinalizers, f) })
 			switch {
 			case deletedAt == nil || i < 0:
 			case now.Sub(deletedAt.Time) < finalizerDelay:
 				sc.requeueWithin(deletedAt.Add(finalizerDelay).Sub(now))
 			default:
-				finalizer := object.GetFinalizers()[i]
-				return newInitWait(reasonObjectTerminating,
-					"%s %s was deleted, but cannot be re-created while it has the finalizer %s. Repair the controller that added "+
-						"it, or run `kubectl -n %s patch %s %s --patch '{\"metadata\": {\"$deleteFromPrimitiveList/finalizers\": [%q]}}'`.",
-					kind, object.GetName(), finalizer, c.Namespace, strings.ToLower(kind), object.GetName(), finalizer), nil
+				return newInitWait(reasonObjectTerminating, "%s", describeFinalizer(kind, object, object.GetFinalizers()[i])), nil
 			}
 		}
 	}
 	return nil, nil
+}
+
+// describeFinalizer explains a stuck deletion. Removing a finalizer skips the cleanup, which can leak a load
+// balancer or a disk, so it is only offered for controllers that can be uninstalled.
+func describeFinalizer(kind string, object client.Object, finalizer string) string {
+	message := fmt.Sprintf("%s %s was deleted, but cannot be re-created while it has the finalizer %s. "+
+		"Check the object's events and the controller that added the finalizer.", kind, object.GetName(), finalizer)
+	if strings.Contains(finalizer, "kubernetes.io/") {
+		return message
+	}
+	return message + fmt.Sprintf(" If that controller was uninstalled, run "+
+		"`kubectl -n %s patch %s %s --patch '{\"metadata\": {\"$deleteFromPrimitiveList/finalizers\": [%q]}}'`.",
+		object.GetNamespace(), strings.ToLower(kind), object.GetName(), finalizer)
 }
 
 // listObjects returns the kind of objectType and the cluster's objects of that kind, sorted by name. They

@@ -1,6 +1,7 @@
 package openbaocluster
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -28,11 +29,11 @@ func TestObjectHeldByFinalizerIsReported(t *testing.T) {
 		age          time.Duration
 		wantReported bool
 	}{
-		"StatefulSet":      {&appsv1.StatefulSet{ObjectMeta: namedMeta("bao")}, "example.net/a", time.Minute, true},
-		"Service":          {&corev1.Service{ObjectMeta: namedMeta("bao")}, "example.net/a", time.Minute, true},
-		"pod":              {&corev1.Pod{ObjectMeta: namedMeta("bao-0")}, "example.net/a", time.Minute, true},
-		"just deleted":     {&corev1.Pod{ObjectMeta: namedMeta("bao-0")}, "example.net/a", -time.Minute, false},
-		"volume expansion": {&appsv1.StatefulSet{ObjectMeta: namedMeta("bao")}, metav1.FinalizerOrphanDependents, time.Minute, false},
+		"StatefulSet":      {&appsv1.StatefulSet{ObjectMeta: namedMeta("bao")}, "example.net/a", 2 * time.Minute, true},
+		"Service":          {&corev1.Service{ObjectMeta: namedMeta("bao")}, "example.net/a", 2 * time.Minute, true},
+		"pod":              {&corev1.Pod{ObjectMeta: namedMeta("bao-0")}, "example.net/a", 2 * time.Minute, true},
+		"slow cleanup":     {&corev1.Pod{ObjectMeta: namedMeta("bao-0")}, "example.net/a", 30 * time.Second, false},
+		"volume expansion": {&appsv1.StatefulSet{ObjectMeta: namedMeta("bao")}, metav1.FinalizerOrphanDependents, 2 * time.Minute, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			rc := newTestReconciliation(t, &v1alpha1.OpenBaoCluster{}, test.object)
@@ -46,6 +47,19 @@ func TestObjectHeldByFinalizerIsReported(t *testing.T) {
 			rc.summarizeStatus(nil)
 			rc.expectCondition(t, v1alpha1.ConditionReady, metav1.ConditionFalse, reasonObjectTerminating, test.object.GetName(), test.finalizer)
 		})
+	}
+}
+
+func TestFinalizerOfKubernetesIsNeverOfferedForRemoval(t *testing.T) {
+	for finalizer, wantCommand := range map[string]bool{
+		"service.kubernetes.io/load-balancer-cleanup":             false,
+		"snapshot.storage.kubernetes.io/pvc-as-source-protection": false,
+		"example.net/a": true,
+	} {
+		message := describeFinalizer("Service", &corev1.Service{ObjectMeta: namedMeta("bao")}, finalizer)
+		if strings.Contains(message, "kubectl") != wantCommand {
+			t.Errorf("the advice for %s is %q; want a command: %t", finalizer, message, wantCommand)
+		}
 	}
 }
 
