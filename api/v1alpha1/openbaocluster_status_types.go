@@ -14,7 +14,8 @@ const (
 	// ConditionSealReady indicates that the seal configuration matches the stored data and that no
 	// seal key rotation is in progress.
 	ConditionSealReady = "SealReady"
-	// ConditionPrerequisitesMet indicates that the StorageClass exists and no CA is about to expire.
+	// ConditionPrerequisitesMet indicates that the StorageClass and the objects in spec.pods exist, no object
+	// is stuck terminating, and no CA is about to expire.
 	ConditionPrerequisitesMet = "PrerequisitesMet"
 	// ConditionRestoreVerified indicates that the most recent restore drill succeeded with the
 	// current seal.

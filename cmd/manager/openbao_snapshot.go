@@ -15,6 +15,8 @@ import (
 	"github.com/baokms/baokms/internal/controller/openbaocluster/snapshot"
 )
 
+const ignoreUpToUsage = "`name` of the newest backup, to confirm that it is not restored"
+
 // terminationLog is the default path of a container's termination message.
 const terminationLog = "/dev/termination-log"
 
@@ -42,6 +44,7 @@ even if the output reports an error about earlier snapshots.`,
 	flags.StringArrayVar(&o.KeyPaths, "transit-key-path", nil, "API `path` of a Transit key whose versions are recorded; can be repeated")
 	flags.StringArrayVar(&o.AcceptedLosses, "accept-key-loss", nil,
 		"API `path` of a Transit key whose lost versions are not needed; can be repeated")
+	flags.StringVar(&o.IgnoreUpTo, "ignore-up-to", "", ignoreUpToUsage)
 	flags.IntVar(&o.Keep, "keep", 28, "number of recent snapshots to retain")
 	flags.DurationVar(&o.MinAge, "min-age", 7*24*time.Hour, "how long to retain every snapshot, regardless of --keep")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -158,7 +161,7 @@ func addSelectionFlags(cmd *cobra.Command) *snapshot.Selection {
 	flags, s := cmd.Flags(), &snapshot.Selection{}
 	flags.StringVar(&s.ClusterID, "openbao-cluster-id", "", "`ID` of the cluster to restore")
 	flags.StringVar(&s.Snapshot, "snapshot", "", "`file` in that cluster's folder (default the newest)")
-	flags.StringVar(&s.IgnoreUpTo, "ignore-up-to", "", "`name` of the newest backup, to confirm that it is not restored")
+	flags.StringVar(&s.IgnoreUpTo, "ignore-up-to", "", ignoreUpToUsage)
 	flags.StringVar(&s.Version, "openbao-version", "", "OpenBao `version` of the new cluster")
 	flags.StringArrayVar(&s.SealKeyIDs, "seal-key-id", nil, "`ID` of a static seal key of the new cluster; can be repeated")
 	return s

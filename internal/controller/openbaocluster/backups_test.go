@@ -243,22 +243,45 @@ func TestUnapprovedKeyDoesNotDelayOtherBackups(t *testing.T) {
 
 func TestMissingKeyDegradesClusterUnlessItIsNew(t *testing.T) {
 	for name, addHistory := range map[string]func(*v1alpha1.OpenBaoClusterStatus){
-		"deleted key":      func(s *v1alpha1.OpenBaoClusterStatus) { s.KMSKeys[0].LatestVersion = 1 },
-		"restored cluster": func(s *v1alpha1.OpenBaoClusterStatus) { s.Restore = &v1alpha1.RestoreStatus{} },
-		"foreign backups":  func(s *v1alpha1.OpenBaoClusterStatus) { s.LastSnapshot.OtherClusterIDs = []string{"lost"} },
+		"seen earlier": func(s *v1alpha1.OpenBaoClusterStatus) { s.KMSKeys[0].LatestVersion = 1 },
+		"in a backup": func(s *v1alpha1.OpenBaoClusterStatus) {
+			s.LastSnapshot.KeyLoss = &v1alpha1.KeyLoss{MountPath: "transit", KeyName: "a"}
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newBackupFixture(t)
+			f.cluster.Status.Restore = &v1alpha1.RestoreStatus{}
+			f.reconcile()
+			f.expectCondition(t, v1alpha1.ConditionKMSKeysReady, metav1.ConditionFalse, reasonCheckingBackups)
 			f.backUp(snapshot.KeyVersion{})
 			f.expectCondition(t, v1alpha1.ConditionKMSKeysReady, metav1.ConditionFalse, reasonKeyNotCreated, "transit/a")
 			if worst := mostSevereCondition(f.cluster.Status.Conditions); worst.Type != "" {
-				t.Errorf("%s keeps a new cluster from being Ready", worst.Type)
+				t.Errorf("%s keeps a cluster from being Ready before a new key is created", worst.Type)
 			}
 			addHistory(&f.cluster.Status)
 			f.reconcile()
 			f.expectDegraded(reasonKeyMissing, "transit/a")
 		})
 	}
+}
+
+func TestSnapshotReplacesDeletedOneWithFutureName(t *testing.T) {
+	f := newBackupFixture(t)
+	version := f.setKeyVersion(1, "100")
+	future := f.newResult(version)
+	future.File = backupClusterID + "/29990101T000000.000Z.snap"
+	f.reconcile()
+	f.finishJob(future, nil)
+	f.reconcile()
+
+	f.clock = f.clock.Add(time.Minute)
+	f.distrustLastSnapshot("deleted")
+	f.reconcile()
+	job := f.expectRunningJobs(1)[0]
+	job.CreationTimestamp = metav1.NewTime(f.clock)
+	must.Succeed(t, f.client.Update(t.Context(), &job))
+	f.backUp(version)
+	f.expectVersions(1, 1)
 }
 
 func TestFailedSnapshotIsReportedAndRetried(t *testing.T) {

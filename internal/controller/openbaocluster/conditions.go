@@ -63,6 +63,7 @@ const (
 	reasonResizeFailed           = "ResizeFailed"
 	reasonVolumeDeleted          = "VolumeDeleted"
 	reasonObjectTerminating      = "ObjectTerminating"
+	reasonReferenceMissing       = "ReferenceMissing"
 )
 
 // Condition reasons of backups, restores and KMS keys.
@@ -285,6 +286,7 @@ var requiresIntervention = map[string]bool{
 	reasonResizeFailed:           true,
 	reasonVolumeDeleted:          true,
 	reasonObjectTerminating:      true,
+	reasonReferenceMissing:       true,
 	reasonPoliciesNotVerified:    true,
 	reasonApprovalMissing:        true,
 	reasonSnapshotFailed:         true,

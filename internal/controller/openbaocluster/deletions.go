@@ -115,10 +115,10 @@ func (sc *clusterScope) getPVC(ctx context.Context, name string) (*corev1.Persis
 	return pvc, nil
 }
 
-// markDeletedVolume sets StorageReady and returns true if a pod would lose its data in a restart. The
+// findDeletedVolume returns a problem if one of the named pods would lose its data in a restart. The
 // controller does not replace the node by itself, because a deleted PVC is no consent to erase its volume.
-func (sc *clusterScope) markDeletedVolume(ctx context.Context, observed workloadState) (bool, error) {
-	for _, name := range slices.Sorted(maps.Keys(observed.pods)) {
+func (sc *clusterScope) findDeletedVolume(ctx context.Context, observed workloadState, pods []string) (*initWait, error) {
+	for _, name := range pods {
 		pod, pvc := observed.pods[name], observed.pvcs[render.PVCName(name)]
 		isBeingReplaced := pvc != nil && isMarkedForReplacement(pvc) && len(observed.pods) > 1
 		if !pod.DeletionTimestamp.IsZero() || isBeingReplaced || pvc == nil && pod.Status.Phase != corev1.PodRunning {
@@ -128,18 +128,26 @@ func (sc *clusterScope) markDeletedVolume(ctx context.Context, observed workload
 		if pvc == nil {
 			var err error
 			if pvc, err = sc.getPVC(ctx, render.PVCName(name)); err != nil {
-				return false, err
+				return nil, err
 			}
 			command = fmt.Sprintf("`kubectl -n %s delete pod %s`", sc.cluster.Namespace, name)
 		}
 		if cause := describeDeletedVolume(render.PVCName(name), pvc); cause != "" {
-			sc.markFalse(v1alpha1.ConditionStorageReady, reasonVolumeDeleted,
+			return newInitWait(reasonVolumeDeleted,
 				"%s, so %s cannot restart with its data. Once two other voters are healthy, run %s to give it a new volume; "+
-					"see docs/openbao/troubleshoot.md.", cause, name, command)
-			return true, nil
+					"see docs/openbao/troubleshoot.md.", cause, name, command), nil
 		}
 	}
-	return false, nil
+	return nil, nil
+}
+
+// markDeletedVolume sets StorageReady and returns true if any pod's volume was deleted.
+func (sc *clusterScope) markDeletedVolume(ctx context.Context, observed workloadState) (bool, error) {
+	problem, err := sc.findDeletedVolume(ctx, observed, slices.Sorted(maps.Keys(observed.pods)))
+	if problem != nil {
+		sc.markFalse(v1alpha1.ConditionStorageReady, problem.reason, "%s", problem.message)
+	}
+	return problem != nil, err
 }
 
 // markDeletedSnapshotVolume sets SnapshotsReady and returns true if no Job can mount the PVC that has the

@@ -10,14 +10,14 @@ import (
 	"github.com/baokms/baokms/internal/controller/openbaocluster/render"
 )
 
-// canEvictedVoterStart reports whether the Secrets of the voter StatefulSet would let a new pod start and
-// unseal. seal is the result of validating the spec. An invalid spec alone does not block evictions,
-// because it is not rolled out. The result is false if a Secret cannot be read.
+// canEvictedVoterStart reports whether every voter would start with its data and unseal in a new pod. seal
+// is the result of validating the spec. An invalid seal alone does not block evictions, because it is not
+// rolled out. The result is false if an object cannot be read.
 func (sc *clusterScope) canEvictedVoterStart(ctx context.Context, observed workloadState, tls tlsState, seal *validatedSeal) bool {
 	switch {
 	case observed.voters == nil:
 		return true
-	case !tls.isUsable(sc.cluster, sc.now()):
+	case !tls.isUsable(sc.cluster, sc.now()), !sc.hasVolumesAndReferences(ctx, observed):
 		return false
 	case seal != nil:
 		return true
@@ -40,6 +40,12 @@ func (sc *clusterScope) canEvictedVoterStart(ctx context.Context, observed workl
 		}
 	}
 	return true
+}
+
+func (sc *clusterScope) hasVolumesAndReferences(ctx context.Context, observed workloadState) bool {
+	deleted, volumeErr := sc.findDeletedVolume(ctx, observed, observed.voterPodNames())
+	missing, referenceErr := sc.findMissingReference(ctx)
+	return deleted == nil && missing == nil && volumeErr == nil && referenceErr == nil
 }
 
 // reconcilePausedBudget blocks or allows evictions in the existing disruption budget. This is the only

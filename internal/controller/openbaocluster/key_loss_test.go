@@ -128,3 +128,42 @@ func TestDeniedListingDoesNotStopSnapshots(t *testing.T) {
 	f.expectVersions(1, 1)
 	f.expectCondition(t, v1alpha1.ConditionKMSKeysReady, metav1.ConditionUnknown, reasonKeysUnreadable, "sys/mounts")
 }
+
+func TestSoftDeletedKeyIsMissing(t *testing.T) {
+	f := newBackupFixture(t)
+	f.backUp(f.setKeyVersion(1, "100"))
+	f.responses.Store(backupKeyPath, `{"data":{"keys":{"1":100},"soft_deleted":true}}`)
+	f.reconcile()
+	f.expectDegraded(reasonKeyMissing, "transit/a", "soft-delete-restore")
+}
+
+// A snapshot names only the first key that has lost a version.
+func TestLossOfAnotherKeyIsAcceptedInASnapshot(t *testing.T) {
+	f := newBackupFixture(t)
+	version := f.setKeyVersion(1, "300")
+	finishJob := func() {
+		result := f.newResult(version)
+		result.KeyLoss = &snapshot.KeyLoss{Path: "transit/keys/0", Version: 1, File: "earlier.snap"}
+		f.finishJob(result, nil)
+		f.reconcile()
+	}
+	f.reconcile()
+	finishJob()
+
+	f.acceptLoss()
+	f.reconcile()
+	if f.storedCluster().Annotations[annotationAcceptKeyLoss] == "" {
+		t.Error("the request was removed before a snapshot recorded it")
+	}
+	finishJob()
+	if f.storedCluster().Annotations[annotationAcceptKeyLoss] != "" {
+		t.Error("the request remains, and would accept the next loss")
+	}
+}
+
+func TestNamespaceWithoutTrackedKeyIsReported(t *testing.T) {
+	f := newBackupFixture(t)
+	f.responses.Store("sys/namespaces", `{"data":{"keys":["team/"]}}`)
+	f.backUp(f.setKeyVersion(1, "100"))
+	f.expectCondition(t, v1alpha1.ConditionKMSKeysReady, metav1.ConditionUnknown, reasonKeysNotTracked, "the keys in namespace team")
+}

@@ -48,7 +48,7 @@ func renderKeysPolicy(keys []v1alpha1.KMSKey) string {
 	rule := func(path, capability string) string {
 		return fmt.Sprintf("path %s {\n  capabilities = [%q]\n}\n", render.QuoteHCL(path), capability)
 	}
-	blocks := []string{rule("sys/mounts", "read")}
+	blocks := []string{rule("sys/mounts", "read"), rule("sys/namespaces", "list")}
 	for _, mount := range listKeyMounts(keys) {
 		blocks = append(blocks, rule(mount+"/keys", "list"), rule(snapshot.KeyPath(mount, "+"), "read"))
 	}
@@ -117,6 +117,12 @@ func (r *backupReconciler) observeKeys(ctx context.Context, leader *api.Client) 
 		o.paths = list.Paths[:min(len(list.Paths), snapshot.MaxTrackedKeys)]
 		for _, mount := range list.UnlistedMounts {
 			o.untracked = append(o.untracked, "the keys in mount "+mount)
+		}
+		switch namespaces, err := snapshot.ListOtherNamespaces(ctx, leader, o.paths); {
+		case err != nil: // This must not keep the cluster from being Ready, as o.err would.
+			o.untracked = append(o.untracked, "the keys in any namespaces, which cannot be listed")
+		case len(namespaces) > 0:
+			o.untracked = append(o.untracked, "the keys in namespace "+formatNames(namespaces))
 		}
 		if excess := len(list.Paths) - len(o.paths); excess > 0 {
 			o.untracked = append(o.untracked, fmt.Sprintf("%d keys beyond the limit of %d", excess, snapshot.MaxTrackedKeys))
@@ -243,7 +249,8 @@ func (r *backupReconciler) setKeysCondition(observed keyObservation) {
 	case len(keys[reasonKeyMissing]) > 0:
 		r.markFalse(condition, reasonKeyMissing,
 			"Keys are missing from OpenBao: %s.%s Data that they encrypted is unreadable until you restore a backup; see "+
-				"docs/openbao/restore.md. Create a key only if no provider has used it. %s",
+				"docs/openbao/restore.md. A soft-deleted key only needs a write to its soft-delete-restore endpoint. "+
+				"Create a key only if no provider has used it. %s",
 			formatNames(keys[reasonKeyMissing]), evidence, r.explainAcceptance(keys[reasonKeyMissing]))
 	case len(lost) > 0:
 		r.markFalse(condition, reasonKeyVersionLost,
@@ -256,7 +263,7 @@ func (r *backupReconciler) setKeysCondition(observed keyObservation) {
 		r.setCondition(condition, metav1.ConditionUnknown, reasonKeysUnreadable,
 			"Some keys cannot be listed or read, so their new versions trigger no snapshot: %s. If access is denied, "+
 				"policy %s must allow it; see docs/openbao/backup.md.", formatError(observed.err), keysPolicyName)
-	case len(keys[reasonKeyBackupPending]) > 0 && last == nil:
+	case r.isAwaitingComparison(keys):
 		r.markFalse(condition, reasonCheckingBackups, "Waiting for the first snapshot, which compares the keys with the existing backups.")
 	case len(keys[reasonKeyBackupPending]) > 0:
 		r.markFalse(condition, reasonKeyBackupPending, "Waiting for a snapshot of the latest version of %s.",
@@ -273,6 +280,16 @@ func (r *backupReconciler) setKeysCondition(observed keyObservation) {
 	default:
 		r.markTrue(condition, reasonKeysBackedUp, "The latest version of each Transit key is backed up.")
 	}
+}
+
+// isAwaitingComparison reports whether only the first snapshot can show that no version is lost. keys holds
+// the names for each result of classifyKey.
+func (r *backupReconciler) isAwaitingComparison(keys map[string][]string) bool {
+	c := r.cluster
+	if c.Spec.Snapshots == nil || c.Status.LastSnapshot != nil {
+		return false
+	}
+	return len(keys[reasonKeyBackupPending]) > 0 || len(keys[reasonKeyNotCreated]) > 0 && c.Status.Restore != nil
 }
 
 func (r *backupReconciler) explainAcceptance(names []string) string {
@@ -293,7 +310,7 @@ func formatNames(names []string) string {
 // classifyKey returns the condition reason for a key's problem, or an empty string.
 func (r *backupReconciler) classifyKey(key v1alpha1.KMSKeyStatus) string {
 	switch {
-	case !key.Exists && (key.LatestVersion > 0 || r.hasPredecessor()):
+	case !key.Exists && (key.LatestVersion > 0 || isLostFromBackups(key, r.cluster.Status.LastSnapshot)):
 		return reasonKeyMissing
 	case !key.Exists:
 		return reasonKeyNotCreated
@@ -307,10 +324,6 @@ func (r *backupReconciler) classifyKey(key v1alpha1.KMSKeyStatus) string {
 	return reasonKeyBackupPending
 }
 
-// hasPredecessor reports whether an earlier cluster may have held the keys: this one was restored,
-// or it shares its location with backups that the user did not choose to ignore.
-func (r *backupReconciler) hasPredecessor() bool {
-	c := r.cluster
-	hasOtherBackups := c.Status.LastSnapshot != nil && len(c.Status.LastSnapshot.OtherClusterIDs) > 0
-	return c.Status.Restore != nil || hasOtherBackups && c.Spec.Init.IgnoreBackupsUpTo == ""
+func isLostFromBackups(key v1alpha1.KMSKeyStatus, last *v1alpha1.SnapshotStatus) bool {
+	return last != nil && last.KeyLoss != nil && last.KeyLoss.MountPath == key.MountPath && last.KeyLoss.KeyName == key.KeyName
 }

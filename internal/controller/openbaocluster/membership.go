@@ -105,6 +105,9 @@ func (sc *clusterScope) setRaftStatus(observed observedState, tls tlsState, step
 	c, raft := sc.cluster, observed.raft
 	if raft == nil {
 		c.Status.Voters, c.Status.Summary = nil, ""
+		if findCondition(c.Status.Conditions, v1alpha1.ConditionAvailable).Reason == reasonServiceUnreachable {
+			sc.removeCondition(v1alpha1.ConditionAvailable) // Its transition time must date the loss of the leader.
+		}
 		if tls.data == nil { // OpenBao may be healthy even though the controller cannot connect.
 			for _, conditionType := range []string{v1alpha1.ConditionAvailable, v1alpha1.ConditionRaftHealthy} {
 				sc.setCondition(conditionType, metav1.ConditionUnknown, reasonPending,
@@ -156,7 +159,7 @@ func (sc *clusterScope) setRaftStatus(observed observedState, tls tlsState, step
 		sc.markTrue(v1alpha1.ConditionAvailable, reasonHasLeader, "%s is the leader.", raft.Leader)
 	} else {
 		sc.markFalse(v1alpha1.ConditionAvailable, reasonServiceUnreachable,
-			"%s is the leader, but requests through Service %s fail: %s. Check the Service's endpoints; see "+
+			"%s is the leader, but requests through Service %s fail: %s. Check the Service's events and endpoints; see "+
 				"docs/openbao/troubleshoot.md.", raft.Leader, c.Name, formatError(observed.serviceErr))
 	}
 	if sc.markForeignPod(observed) {

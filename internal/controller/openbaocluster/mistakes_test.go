@@ -11,6 +11,7 @@ import (
 	"github.com/openbao/openbao/api/v2"
 	corev1 "k8s.io/api/core/v1"
 	policyv1 "k8s.io/api/policy/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
@@ -60,6 +61,13 @@ func TestEvictionsAreBlockedOnlyIfVoterCouldNotStart(t *testing.T) {
 		"rejected rotation":    {func(f *sealFixture) { f.setKeys("new", "") }, false},
 		"deleted Secret":       {func(f *sealFixture) { must.Succeed(f.t, f.client.Delete(f.t.Context(), f.secret)) }, true},
 		"unusable certificate": {func(f *sealFixture) { f.tls.data[certs.Key] = []byte("invalid") }, true},
+		"deleted credentials": {func(f *sealFixture) {
+			f.cluster.Spec.Pods.EnvFrom = []corev1.EnvFromSource{{SecretRef: &corev1.SecretEnvSource{LocalObjectReference: localReference}}}
+		}, true},
+		"deleted data volume": {func(f *sealFixture) {
+			f.observed.pods = map[string]*corev1.Pod{"bao-0": {Status: corev1.PodStatus{Phase: corev1.PodRunning}}}
+			f.observed.pvcs = map[string]*corev1.PersistentVolumeClaim{"data-bao-0": {Status: corev1.PersistentVolumeClaimStatus{Phase: corev1.ClaimLost}}}
+		}, true},
 		"overwritten key": {func(f *sealFixture) {
 			f.secret.Data["old"][0]++
 			must.Succeed(f.t, f.client.Update(f.t.Context(), f.secret))
@@ -125,6 +133,39 @@ func TestAvailableRequiresTheService(t *testing.T) {
 			t.Errorf("the Service responds with %s: Available = %s (%s), want %s", response, got.Status, got.Message, want)
 		}
 	}
+}
+
+func TestAvailableRequiresAddressOfLoadBalancer(t *testing.T) {
+	rc := newDeployedReconciliation(t)
+	rc.stubToken()
+	rc.stubOpenBao(t, func(string) string {
+		return `{"initialized":true,"cluster_id":"original","data":{"leader":"bao-0","servers":{"bao-0":{"healthy":true}}}}`
+	})
+	rc.cluster.Spec.Service.Type = corev1.ServiceTypeLoadBalancer
+	service := &corev1.Service{ObjectMeta: namedMeta("bao")}
+	must.Succeed(t, rc.client.Get(t.Context(), client.ObjectKeyFromObject(service), service))
+	observe := func() observedState {
+		observed := rc.connector().observeRaft(t.Context(), rc.observed.workloadState)
+		rc.setRaftStatus(observed, rc.tls, decide.Step{Converged: true})
+		return observed
+	}
+	observed := observe()
+	rc.expectCondition(t, v1alpha1.ConditionAvailable, metav1.ConditionFalse, reasonServiceUnreachable, "load balancer")
+
+	// A later election must get its full time before any pod is restarted.
+	meta.FindStatusCondition(rc.cluster.Status.Conditions, v1alpha1.ConditionAvailable).LastTransitionTime.Time = time.Now().Add(-time.Hour)
+	observed.raft = nil
+	for range 2 {
+		if observed.membershipState(revisions{}, "").ElectionStalled {
+			t.Error("an election that has just started counts as stalled")
+		}
+		rc.setRaftStatus(observed, rc.tls, decide.Step{})
+	}
+
+	service.Status.LoadBalancer.Ingress = []corev1.LoadBalancerIngress{{IP: "192.0.2.1"}}
+	must.Succeed(t, rc.client.Status().Update(t.Context(), service))
+	observe()
+	rc.expectCondition(t, v1alpha1.ConditionAvailable, metav1.ConditionTrue, reasonHasLeader)
 }
 
 func TestDegradedDescribesEveryProblem(t *testing.T) {

@@ -129,7 +129,8 @@ func (o observedState) membershipState(revisions revisions, restartsBlocked stri
 	s.Rejected = s.Unproven && hasLeaderTransferFailed(o.cluster)
 	s.DesiredReadReplicas = int(o.cluster.Spec.ReadReplicas.Replicas)
 	available := findCondition(o.cluster.Status.Conditions, v1alpha1.ConditionAvailable)
-	s.ElectionStalled = available.Status == metav1.ConditionFalse && o.now().Sub(available.LastTransitionTime.Time) > recoveryGracePeriod
+	s.ElectionStalled = available.Status == metav1.ConditionFalse && available.Reason != reasonServiceUnreachable &&
+		o.now().Sub(available.LastTransitionTime.Time) > recoveryGracePeriod
 	voters, replicas := map[int]*decide.Node{}, map[int]*decide.Node{}
 	node := func(name string) (*decide.Node, *appsv1.StatefulSet) {
 		nodes, set := voters, o.voters

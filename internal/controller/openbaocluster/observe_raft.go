@@ -1,6 +1,7 @@
 package openbaocluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -60,7 +61,7 @@ func (c *connector) observeRaft(ctx context.Context, workloads workloadState) ob
 		if err == nil && state != nil {
 			observed.raft, observed.raftErr = state, nil
 			c.detectStalledFollowers(ctx, observed)
-			observed.serviceErr = c.probeService(ctx, observed.clusterID)
+			observed.serviceErr = cmp.Or(c.probeService(ctx, observed.clusterID), c.checkLoadBalancer(ctx))
 			break
 		}
 		if observed.raftErr == nil {
@@ -89,6 +90,22 @@ func (c *connector) probeService(ctx context.Context, clusterID string) error {
 		err = errors.New("the pod that responded is sealed or belongs to another cluster")
 	}
 	return err
+}
+
+// checkLoadBalancer returns an error if clients outside the Kubernetes cluster have no address to connect
+// to. The controller sends no request there, because a firewall may admit only those clients.
+func (c *connector) checkLoadBalancer(ctx context.Context) error {
+	if c.cluster.Spec.Service.Type != corev1.ServiceTypeLoadBalancer {
+		return nil
+	}
+	service := &corev1.Service{}
+	if err := c.client.Get(ctx, objectKey(c.cluster.Namespace, c.cluster.Name), service); err != nil {
+		return err
+	}
+	if len(service.Status.LoadBalancer.Ingress) == 0 {
+		return errors.New("its load balancer has no address")
+	}
+	return nil
 }
 
 // readAllHealth queries the running pods concurrently, so that their timeouts do not add up.

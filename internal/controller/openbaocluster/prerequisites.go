@@ -71,7 +71,7 @@ func (sc *clusterScope) checkStorageClass(ctx context.Context) (*initWait, error
 	return nil, nil
 }
 
-// prerequisiteReconciler watches the certificates, the StorageClass and the terminating objects of an
+// prerequisiteReconciler watches the certificates and the referenced and terminating objects of an
 // initialized cluster.
 type prerequisiteReconciler struct {
 	*clusterScope
@@ -98,7 +98,11 @@ func (r *prerequisiteReconciler) reconcile(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	switch problem = cmp.Or(problem, terminating, r.checkCAExpiry()); {
+	missing, err := r.findMissingReference(ctx)
+	if err != nil {
+		return err
+	}
+	switch problem = cmp.Or(problem, missing, terminating, r.checkCAExpiry()); {
 	case problem != nil:
 		r.markFalse(v1alpha1.ConditionPrerequisitesMet, problem.reason, "%s", problem.message)
 	case adminErr != nil:
@@ -106,7 +110,7 @@ func (r *prerequisiteReconciler) reconcile(ctx context.Context) error {
 			"The administrator CA cannot be read from OpenBao: %s.", formatError(adminErr))
 	default:
 		r.markTrue(v1alpha1.ConditionPrerequisitesMet, reasonPrerequisitesMet,
-			"No StorageClass is missing, no object is stuck terminating, and no CA in status.certificates is about to expire.")
+			"No referenced object is missing, no object is stuck terminating, and no CA in status.certificates is about to expire.")
 	}
 	return nil
 }

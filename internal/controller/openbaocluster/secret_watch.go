@@ -2,6 +2,7 @@ package openbaocluster
 
 import (
 	"context"
+	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -17,7 +18,7 @@ import (
 	"github.com/baokms/baokms/internal/controller/openbaocluster/render"
 )
 
-// addSecretWatch returns a source that triggers a cluster when its seal or TLS Secret changes, so that
+// addSecretWatch returns a source that triggers a cluster when a Secret of its pods changes, so that
 // evictions stop at once. The main cache omits the Secrets that users provide. This one holds only names.
 func addSecretWatch(mgr manager.Manager, namespaces []string) (source.Source, error) {
 	options := cache.Options{
@@ -58,7 +59,9 @@ func findSecretUsers(ctx context.Context, reader client.Reader, secret client.Ob
 	}
 	var requests []reconcile.Request
 	for _, c := range clusters.Items {
-		if name := secret.GetName(); name == render.SealSecretName(&c) || name == render.TLSSecretName(&c) {
+		name := secret.GetName()
+		if name == render.SealSecretName(&c) || name == render.TLSSecretName(&c) ||
+			slices.Contains(listReferences(c.Spec.Pods), reference{kindSecret, name}) {
 			requests = append(requests, reconcile.Request{NamespacedName: client.ObjectKeyFromObject(&c)})
 		}
 	}

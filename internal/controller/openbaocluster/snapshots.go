@@ -51,10 +51,12 @@ func (r *backupReconciler) reconcile(ctx context.Context) error {
 		return snapshotErr
 	}
 	caSavedAt, caErr := r.reconcileCABackup(ctx, leader)
-	switch trigger := findSnapshotTrigger(c, keys, caSavedAt, r.now()); {
-	case trigger != "" && r.observed.hasReadyVoter(): // The Job connects through the Service.
-		err = r.reconcileAutomaticSnapshot(ctx, trigger)
-	case trigger == "" && !isAcceptancePending && c.Annotations[annotationAcceptKeyLoss] != "":
+	trigger := findSnapshotTrigger(c, keys, caSavedAt, r.now())
+	isRecorded := trigger == ""
+	if trigger != "" && r.observed.hasReadyVoter() { // The Job connects through the Service.
+		isRecorded, err = r.reconcileAutomaticSnapshot(ctx, trigger)
+	}
+	if isRecorded && !isAcceptancePending && c.Annotations[annotationAcceptKeyLoss] != "" {
 		err = r.writer.Annotate(ctx, c, annotationAcceptKeyLoss, nil)
 	}
 	return errors.Join(snapshotErr, caErr, err)
@@ -78,39 +80,43 @@ func findSnapshotTrigger(c *v1alpha1.OpenBaoCluster, keys keyObservation, caSave
 		return state
 	case findSnapshotGap(c, now) != nil:
 		return state + last.File
-	case keys.differsFrom(last), !last.Time.After(caSavedAt),
-		last.KeyLoss != nil && slices.Contains(listAcceptedLosses(c), snapshot.KeyPath(last.KeyLoss.MountPath, last.KeyLoss.KeyName)):
+	case keys.differsFrom(last), !last.Time.After(caSavedAt):
+		return state
+	case last.KeyLoss != nil && len(listAcceptedLosses(c)) > 0: // KeyLoss names only one of the affected keys.
 		return state
 	}
 	return ""
 }
 
-// reconcileAutomaticSnapshot runs the Job for a result of findSnapshotTrigger.
-func (r *backupReconciler) reconcileAutomaticSnapshot(ctx context.Context, trigger string) error {
+// reconcileAutomaticSnapshot runs the Job for a result of findSnapshotTrigger. It reports whether that
+// Job has saved status.lastSnapshot.
+func (r *backupReconciler) reconcileAutomaticSnapshot(ctx context.Context, trigger string) (isRecorded bool, err error) {
 	job, err := r.ensureRetriedSnapshotJob(ctx, r.tls, trigger)
 	if err != nil {
-		return err
+		return false, err
 	}
 	finishedAt, succeeded := jobResult(job)
 	if !succeeded {
-		return nil
+		return false, nil
 	}
 	report, err := r.readJobReport(ctx, job)
 	if err != nil {
-		return err
+		return false, err
 	}
-	if last := r.cluster.Status.LastSnapshot; last != nil && report.File != "" && report.File < last.File {
-		return r.deleteJob(ctx, job) // The keys have returned to an earlier state.
+	last := r.cluster.Status.LastSnapshot
+	isRecorded = last != nil && report.File == last.File
+	if report.File != "" && !isRecorded && !isNewerSnapshot(job, report, last) {
+		return false, r.deleteJob(ctx, job) // The keys have returned to an earlier state.
 	}
 	// A successful Job leaves a key pending if it could not read the key or its report was lost. Each
 	// retry stores another snapshot, so the delay doubles.
 	for _, key := range r.cluster.Status.KMSKeys {
 		since := key.BackupPendingSince
 		if since != nil && r.now().Sub(finishedAt.Time) > max(jobRetryDelay, finishedAt.Sub(since.Time)) {
-			return r.deleteJob(ctx, job)
+			return false, r.deleteJob(ctx, job)
 		}
 	}
-	return nil
+	return isRecorded, nil
 }
 
 // reconcileSnapshots applies the snapshot CronJob, starts an on-demand snapshot if one is requested
@@ -252,8 +258,7 @@ func (r *backupReconciler) recordSnapshot(ctx context.Context, job *batchv1.Job)
 		return nil
 	}
 	report, err := r.readJobReport(ctx, job)
-	// The file names of one cluster sort chronologically.
-	if err != nil || !r.isCurrentBackup(location, report.File) || last != nil && report.File <= last.File {
+	if err != nil || !r.isCurrentBackup(location, report.File) || !isNewerSnapshot(job, report, last) {
 		return err
 	}
 	// A Node's wrong clock must neither hide later Jobs nor make the snapshot appear overdue.
@@ -278,6 +283,18 @@ func (r *backupReconciler) recordSnapshot(ctx context.Context, job *batchv1.Job)
 		r.cluster.Status.LastSnapshot.KeyLoss = &v1alpha1.KeyLoss{MountPath: mount, KeyName: name, Version: loss.Version, File: loss.File}
 	}
 	return nil
+}
+
+// isNewerSnapshot reports whether a successful Job's snapshot follows last, which may be nil. Only the names
+// order concurrent Jobs. They do not order the others, because future-dated files can be deleted.
+func isNewerSnapshot(job *batchv1.Job, report snapshot.Report, last *v1alpha1.SnapshotStatus) bool {
+	switch finishedAt, _ := jobResult(job); {
+	case last == nil:
+		return true
+	case report.File == last.File, finishedAt.Before(&last.Time):
+		return false
+	}
+	return job.CreationTimestamp.After(last.Time.Time) || report.File > last.File
 }
 
 // setSnapshotCondition reports the outcome of a finished Job.

@@ -76,17 +76,70 @@ func TestRetiredVersionsAndOtherKeyTypesAreNotLost(t *testing.T) {
 	s.expectSuccess(t, "check-backups", "--openbao-cluster-id", path.Dir(latest.File))
 }
 
-// A directory in place of a manifest cannot be read, like an object in an archive storage class.
+// makeUnreadable puts a directory in place of a manifest, which resembles an object in an archive storage class.
+func makeUnreadable(t *testing.T, s store, backup snapshot.Report) {
+	t.Helper()
+	manifest := filepath.Join(s.flags[1], backup.File+".json")
+	must.Succeed(t, os.Remove(manifest))
+	must.Succeed(t, os.Mkdir(manifest, 0o700))
+}
+
 func TestUnreadableOldBackupDoesNotBlockRestore(t *testing.T) {
 	t.Parallel()
 	s, bao := newDirectoryStore(t), startServer(t)
 	old, latest := s.expectSuccess(t, bao.snapshotArgs()...), s.expectSuccess(t, bao.snapshotArgs("--keep=2")...)
-	manifest := filepath.Join(s.flags[1], old.File+".json")
-	must.Succeed(t, os.Remove(manifest))
-	must.Succeed(t, os.Mkdir(manifest, 0o700))
+	makeUnreadable(t, s, old)
 	if selected := s.expectSuccess(t, "check-backups", "--openbao-cluster-id", path.Dir(latest.File)); selected.File != latest.File {
 		t.Errorf("a restore selects %s, want %s", selected.File, latest.File)
 	}
+}
+
+func TestLossIsReportedAlthoughItsBackupIsUnreadable(t *testing.T) {
+	t.Parallel()
+	s, bao := newDirectoryStore(t), startServer(t)
+	good := s.expectSuccess(t, bao.snapshotArgs()...)
+	must.Succeed(t, bao.DeleteKey(t.Context(), bao.Key()))
+	s.expectSuccess(t, bao.snapshotArgs()...)
+	makeUnreadable(t, s, good)
+	s.expectError(t, snapshot.ErrDiverged, "check-backups", "--openbao-cluster-id", path.Dir(good.File))
+	expectLoss(t, s.run(t, bao.snapshotArgs()...), &snapshot.KeyLoss{Path: bao.Mount() + "/keys/" + bao.Key(), Version: 1, File: good.File})
+}
+
+// The new cluster was initialized without spec.snapshots, so nothing has looked for existing backups.
+func TestFirstSnapshotIsComparedWithTheLastClusterInTheStore(t *testing.T) {
+	t.Parallel()
+	lost := startServer(t)
+	created := time.Now().Unix()
+	poll.Until(t, "another creation time", func() bool { return time.Now().Unix() > created })
+	replacement, keyPath := startServer(t), lost.Mount()+"/keys/"+lost.Key()
+
+	s := newDirectoryStore(t)
+	good := s.expectSuccess(t, lost.snapshotArgs()...)
+	for range 3 {
+		expectLoss(t, s.expectSuccess(t, replacement.snapshotArgs()...), &snapshot.KeyLoss{Path: keyPath, Version: 1, File: good.File})
+	}
+	expectLoss(t, s.expectSuccess(t, replacement.snapshotArgs("--accept-key-loss", keyPath)...), nil)
+	s.expectSuccess(t, lost.snapshotArgs()...)
+	expectLoss(t, s.expectSuccess(t, replacement.snapshotArgs()...), nil)
+
+	s = newDirectoryStore(t)
+	ignored := s.expectSuccess(t, lost.snapshotArgs()...)
+	expectLoss(t, s.expectSuccess(t, replacement.snapshotArgs("--ignore-up-to", ignored.File)...), nil)
+}
+
+func TestSoftDeletedKeyInNamespaceIsLostUntilItIsRestored(t *testing.T) {
+	t.Parallel()
+	s, bao := newDirectoryStore(t), startServer(t)
+	const keyPath = "team/transit/keys/a"
+	args := bao.snapshotArgs("--transit-key-path", keyPath)
+	must.Succeed(t, bao.Root().Do(t.Context(), http.MethodPost, "sys/namespaces/team", nil, nil))
+	must.Succeed(t, bao.Root().Do(t.Context(), http.MethodPost, "team/sys/mounts/transit", map[string]any{"type": "transit"}, nil))
+	must.Succeed(t, bao.Root().Do(t.Context(), http.MethodPost, keyPath, nil, nil))
+	good := s.expectSuccess(t, args...)
+	must.Succeed(t, bao.Root().Do(t.Context(), http.MethodDelete, keyPath+"/soft-delete", nil, nil))
+	expectLoss(t, s.expectSuccess(t, args...), &snapshot.KeyLoss{Path: keyPath, Version: 1, File: good.File})
+	must.Succeed(t, bao.Root().Do(t.Context(), http.MethodPost, keyPath+"/soft-delete-restore", nil, nil))
+	expectLoss(t, s.expectSuccess(t, args...), nil)
 }
 
 func TestSnapshotWaitsForOpenBao(t *testing.T) {

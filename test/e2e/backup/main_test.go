@@ -32,6 +32,7 @@ func startServer(t *testing.T, sealKeys ...string) server {
 		path "sys/storage/raft/snapshot" { capabilities = ["read", "update"] }
 		path "sys/mounts" { capabilities = ["read"] }
 		path "transit-kms/keys" { capabilities = ["list"] }
+		path "team/transit/keys/+" { capabilities = ["read"] }
 		path "+/keys/+" { capabilities = ["read"] }`))
 	return server{bao, []string{
 		"--address", bao.Address(), "--tls-server-name", bao.ServerName(), "--ca", bao.CAFile(), "--token-file", token,

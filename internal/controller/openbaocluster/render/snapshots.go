@@ -79,6 +79,9 @@ func snapshotJobSpec(c *v1alpha1.OpenBaoCluster, image, audience string) batchv1
 	for _, key := range c.Spec.KMSKeys {
 		args = append(args, "--transit-key-path="+KeyPath(key))
 	}
+	if name := c.Spec.Init.IgnoreBackupsUpTo; name != "" {
+		args = append(args, "--ignore-up-to="+name)
+	}
 	spec := newStoreJobSpec(c, RoleSnapshot, image, "snapshot", args)
 	addOpenBaoAccess(c, &spec.Template, ServerName(c), audience)
 	return spec

@@ -56,6 +56,9 @@ type Manifest struct {
 	// MissingKeys lists the paths of the expected keys that did not exist. A key that is in neither list
 	// could not be read.
 	MissingKeys []string `json:"missingKeys,omitempty"`
+	// Losses lists the expected versions that the snapshot lacks. Every manifest repeats them, because the
+	// only backup that holds a version can become unreadable.
+	Losses []LostVersion `json:"losses,omitempty"`
 	// AcceptedLosses lists the versions in earlier backups that the cluster no longer needs.
 	AcceptedLosses []KeyVersion `json:"acceptedLosses,omitempty"`
 }

@@ -12,7 +12,7 @@ func TestCatalogFindsLostVersions(t *testing.T) {
 	accepted := Manifest{KeyVersions: []KeyVersion{v1}, AcceptedLosses: []KeyVersion{v2}}
 	backup := func(i int) Backup { return Backup{clusterA, time.Unix(int64(i), 0)} }
 	lostFrom := func(i int) *KeyLoss { return &KeyLoss{Path: "a", Version: 2, File: backup(i).Name()} }
-	// Each history follows a backup with both versions, and ends with the snapshot to judge.
+	// Each history follows a backup with both versions, and ends with the snapshot to check.
 	for name, c := range map[string]struct {
 		history []Manifest
 		want    *KeyLoss
@@ -29,7 +29,7 @@ func TestCatalogFindsLostVersions(t *testing.T) {
 		"accepted loss":         {[]Manifest{accepted, has(v1)}, nil},
 		"accepted by a copy":    {[]Manifest{accepted, has(v1, v2), has(v1)}, lostFrom(2)},
 	} {
-		expected := catalog{newest: map[KeyVersion]Backup{}, accepted: map[KeyVersion]bool{}}
+		expected := newCatalog()
 		for i, manifest := range append([]Manifest{has(v1, v2)}, c.history...) {
 			expected.add(backup(i), manifest)
 		}

@@ -64,10 +64,10 @@ func compareVersions(a, b KeyVersion) int {
 }
 
 // ReadKeyVersions returns the versions of the Transit key at path that can decrypt, oldest first.
-// It returns none if the key or its mount does not exist.
+// It returns none if the key is soft-deleted, or if it or its mount does not exist.
 func ReadKeyVersions(ctx context.Context, client *api.Client, path string) ([]KeyVersion, error) {
 	response, err := client.Logical().ReadWithContext(ctx, path)
-	if err != nil || response == nil {
+	if err != nil || response == nil || response.Data["soft_deleted"] == true {
 		return nil, err
 	}
 	keys, _ := response.Data["keys"].(map[string]any)
@@ -111,8 +111,7 @@ func ListKeys(ctx context.Context, client *api.Client, required []string) (KeyLi
 	list := KeyList{Paths: slices.Clone(required)}
 	for _, mount := range slices.Sorted(maps.Keys(isRequired)) {
 		paths, listErr := listMount(ctx, client, mount)
-		if response, _ := errors.AsType[*api.ResponseError](listErr); response != nil &&
-			response.StatusCode == http.StatusForbidden && !isRequired[mount] {
+		if isForbidden(listErr) && !isRequired[mount] {
 			list.UnlistedMounts = append(list.UnlistedMounts, mount)
 			continue
 		}
@@ -122,18 +121,46 @@ func ListKeys(ctx context.Context, client *api.Client, required []string) (KeyLi
 	return list, err
 }
 
-func listMount(ctx context.Context, client *api.Client, mount string) ([]string, error) {
-	response, err := client.Logical().ListWithContext(ctx, mount+"/keys")
-	if err != nil || response == nil {
-		return nil, err
+// ListOtherNamespaces returns the top-level namespaces that contain none of the keys at paths. ListKeys
+// cannot tell whether they have Transit keys.
+func ListOtherNamespaces(ctx context.Context, client *api.Client, paths []string) ([]string, error) {
+	folders, err := listNames(ctx, client, "sys/namespaces")
+	var names []string
+	for _, folder := range folders {
+		if !slices.ContainsFunc(paths, func(path string) bool { return strings.HasPrefix(path, folder) }) {
+			names = append(names, strings.TrimSuffix(folder, "/"))
+		}
 	}
-	names, _ := response.Data["keys"].([]any)
+	return names, err
+}
+
+func isForbidden(err error) bool {
+	response, _ := errors.AsType[*api.ResponseError](err)
+	return response != nil && response.StatusCode == http.StatusForbidden
+}
+
+func listMount(ctx context.Context, client *api.Client, mount string) ([]string, error) {
+	names, err := listNames(ctx, client, mount+"/keys")
 	var paths []string
 	for _, name := range names {
-		if name := fmt.Sprint(name); !strings.HasSuffix(name, "/") { // The import/ folder holds the wrapping key.
+		if !strings.HasSuffix(name, "/") { // The import/ folder holds the wrapping key.
 			paths = append(paths, KeyPath(mount, name))
 		}
 	}
-	slices.Sort(paths)
-	return paths, nil
+	return paths, err
+}
+
+// listNames returns the sorted entries at a path. Those of folders end with a slash.
+func listNames(ctx context.Context, client *api.Client, path string) ([]string, error) {
+	response, err := client.Logical().ListWithContext(ctx, path)
+	if err != nil || response == nil {
+		return nil, err
+	}
+	entries, _ := response.Data["keys"].([]any)
+	var names []string
+	for _, entry := range entries {
+		names = append(names, fmt.Sprint(entry))
+	}
+	slices.Sort(names)
+	return names, nil
 }

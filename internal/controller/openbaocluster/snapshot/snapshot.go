@@ -28,6 +28,8 @@ type Options struct {
 	KeyPaths []string
 	// AcceptedLosses lists the paths of the keys whose currently lost versions are no longer needed.
 	AcceptedLosses []string
+	// IgnoreUpTo is the name of another cluster's backup whose keys this cluster does not need.
+	IgnoreUpTo string
 }
 
 // Take saves a snapshot of the leader and deletes expired snapshots. If only the latter fails, it
@@ -41,7 +43,7 @@ func Take(ctx context.Context, store Store, o Options) (Result, error) {
 	if err != nil {
 		return Result{}, err
 	}
-	expected, err := readCatalog(ctx, store, earlier, health.ClusterID)
+	expected, err := readCatalog(ctx, store, earlier, selectHistory(earlier, health.ClusterID, o.IgnoreUpTo))
 	if err != nil {
 		return Result{}, err
 	}
@@ -51,6 +53,7 @@ func Take(ctx context.Context, store Store, o Options) (Result, error) {
 	// Read the keys first, so that the snapshot contains every recorded version.
 	digests := recordKeys(ctx, leader, o.KeyPaths, expected.listPaths(), &manifest)
 	manifest.AcceptedLosses = expected.acceptLosses(manifest, o.AcceptedLosses)
+	manifest.Losses = expected.findLost(manifest)
 
 	file, err := createScratchFile()
 	if err != nil {
