@@ -299,7 +299,8 @@ func (o observedState) diagnoseNodes() string {
 		case health.err != nil:
 			reason = name + " is running but does not respond to the controller; check its log"
 		case health.Initialized && health.Sealed:
-			return name + " is sealed; if this persists, check its log for auto-unseal (spec.seal) errors"
+			return name + " is sealed; if this persists, check its log for auto-unseal (spec.seal) errors, or " +
+				"delete the pod if an administrator has sealed it"
 		case !health.Initialized && raft == nil:
 			reason = name + " has an empty volume and no leader to join; if all volumes are empty, look for the " +
 				"previous ones with `kubectl get pv`, or restore a snapshot"
