@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path"
 	"path/filepath"
 
 	v1 "github.com/google/go-containerregistry/pkg/v1"
@@ -43,8 +44,9 @@ func (r release) writeImages(platforms []platform) (map[string]string, error) {
 // imagePrefix is the directory of an image that holds the files of the archive, as in the Dockerfile.
 const imagePrefix = "usr/local/"
 
-// newLayer returns a layer with the files of a release archive under imagePrefix.
-func newLayer(archivePath string) (v1.Layer, error) {
+// newLayer returns a layer with the files of a release archive under imagePrefix. It lists
+// every directory, because a tool such as umoci would otherwise derive their modes from its umask.
+func (r release) newLayer(archivePath string) (v1.Layer, error) {
 	archive, err := os.ReadFile(archivePath)
 	if err != nil {
 		return nil, err
@@ -55,11 +57,21 @@ func newLayer(archivePath string) (v1.Layer, error) {
 	}
 	var content bytes.Buffer
 	source, target := tar.NewReader(uncompressed), tar.NewWriter(&content)
+	isListed := map[string]bool{}
 	for header, err := source.Next(); !errors.Is(err, io.EOF); header, err = source.Next() {
 		if err != nil {
 			return nil, err
 		}
 		header.Name, header.Format = imagePrefix+header.Name, tar.FormatUnknown // a longer name can need another format
+		for _, dir := range listParents(header.Name) {
+			if isListed[dir] {
+				continue
+			}
+			isListed[dir] = true
+			if err := target.WriteHeader(&tar.Header{Typeflag: tar.TypeDir, Name: dir + "/", Mode: 0o755, ModTime: r.date}); err != nil {
+				return nil, err
+			}
+		}
 		if err := target.WriteHeader(header); err != nil {
 			return nil, err
 		}
@@ -75,18 +87,27 @@ func newLayer(archivePath string) (v1.Layer, error) {
 	return tarball.LayerFromOpener(open, tarball.WithMediaType(types.OCILayer))
 }
 
+// listParents returns the directories that lead to a relative path, starting with ".".
+func listParents(name string) []string {
+	if name == "." {
+		return nil
+	}
+	return append(listParents(path.Dir(name)), path.Dir(name))
+}
+
 // writeImage writes a multi-architecture image as an OCI archive and returns its digest. The only
 // layer is the binary's release archive, extracted to imagePrefix. The image has no shell and no CA
 // bundle, because both binaries trust only explicitly configured CAs.
 func (r release) writeImage(name, user string, platforms []platform) (string, error) {
 	index := mutate.IndexMediaType(empty.Index, types.OCIImageIndex)
 	for _, p := range platforms {
-		layer, err := newLayer(r.artifactPath(name, p, "tar.gz"))
+		layer, err := r.newLayer(r.artifactPath(name, p, "tar.gz"))
 		if err != nil {
 			return "", err
 		}
 		image, err := mutate.ConfigFile(empty.Image, &v1.ConfigFile{
 			OS: p.os, Architecture: p.arch, Created: v1.Time{Time: r.date},
+			RootFS: v1.RootFS{Type: "layers"},
 			Config: v1.Config{
 				User: user, Entrypoint: []string{"/" + imagePrefix + "bin/" + name},
 				Labels: map[string]string{
@@ -100,7 +121,8 @@ func (r release) writeImage(name, user string, platforms []platform) (string, er
 			return "", err
 		}
 		image = mutate.ConfigMediaType(mutate.MediaType(image, types.OCIManifestSchema1), types.OCIConfigJSON)
-		if image, err = mutate.AppendLayers(image, layer); err != nil {
+		history := v1.History{Created: v1.Time{Time: r.date}}
+		if image, err = mutate.Append(image, mutate.Addendum{Layer: layer, History: history}); err != nil {
 			return "", err
 		}
 		index = mutate.AppendManifests(index, mutate.IndexAddendum{

@@ -94,6 +94,11 @@ func TestPublish(t *testing.T) {
 		assertBuiltFor(t, filepath.Join(dir, "usr/bin/bao-kms-provider"), linux[1])
 		assertBuiltFor(t, filepath.Join(dir, "usr/bin/kubectl-baokms"), linux[1])
 	})
+	t.Run("images follow the OCI specification", func(t *testing.T) {
+		for _, binary := range binaries {
+			assertValidImage(t, filepath.Join(r.outputDir, binary.name+"-"+r.version+"-image.tar"))
+		}
+	})
 	t.Run("GitHub keeps the file names of a pre-release", func(t *testing.T) {
 		sh.run(t, "ls bao-kms-{provider,manager}{_1.0.0-rc.1_amd64.deb,-1.0.0-rc.1-1.x86_64.rpm}")
 		if names := sh.run(t, "ls"); regexp.MustCompile(`[^\w.\n-]`).MatchString(names) {
