@@ -100,20 +100,34 @@ vulncheck: ## Check the binaries' code and the release toolchain for known vulne
 
 ##@ Documentation
 
-MKDOCS := PYTHONPATH=$(BIN)/mkdocs PYTHONPYCACHEPREFIX=$(BIN)/pycache python3 -m mkdocs
-
 $(BIN)/mkdocs: hack/docs/requirements.txt
 	rm -rf $@ $@.tmp
 	python3 -m pip install --quiet --disable-pip-version-check --root-user-action=ignore \
 		--no-compile --no-deps --only-binary=:all: --target $@.tmp --requirement $<
 	mv $@.tmp $@
 
+# The site includes Mermaid, which the theme would otherwise load from another host.
+MERMAID_VERSION := 11.17.2
+MERMAID_SHA256  := 6ad2f42c3fc26bbf9e45cbb6d11898972573ea52b33a5f4ff51952899f950ffd
+MERMAID         := $(BIN)/mermaid-$(MERMAID_VERSION).min.js
+
+$(MERMAID):
+	@command -v npm >/dev/null || { echo "docs: npm is not in PATH; install it to download Mermaid" >&2; exit 1; }
+	mkdir -p $@.tmp
+	npm pack --loglevel=error --pack-destination $@.tmp mermaid@$(MERMAID_VERSION)
+	echo "$(MERMAID_SHA256)  $@.tmp/mermaid-$(MERMAID_VERSION).tgz" | sha256sum --check --quiet
+	tar -xzf $@.tmp/mermaid-$(MERMAID_VERSION).tgz -C $@.tmp package/dist/mermaid.min.js
+	mv $@.tmp/package/dist/mermaid.min.js $@
+	rm -r $@.tmp
+
+MKDOCS := MERMAID_SCRIPT=$(MERMAID) PYTHONPATH=$(BIN)/mkdocs PYTHONPYCACHEPREFIX=$(BIN)/pycache python3 -m mkdocs
+
 .PHONY: docs
-docs: build $(BIN)/mkdocs ## Build the documentation site in bin/site and check its links
+docs: build $(BIN)/mkdocs $(MERMAID) ## Build the documentation site in bin/site and check its links
 	$(MKDOCS) build
 
 .PHONY: docs-serve
-docs-serve: build $(BIN)/mkdocs ## Preview the documentation site at http://127.0.0.1:8000
+docs-serve: build $(BIN)/mkdocs $(MERMAID) ## Preview the documentation site at http://127.0.0.1:8000
 	$(MKDOCS) serve --no-strict --livereload
 
 ##@ Test

@@ -5,7 +5,7 @@ repo_url: https://github.com/baokms/baokms
 edit_uri: edit/main/docs/
 site_dir: bin/site
 exclude_docs: "*.go"
-hooks: [hack/docs/hooks.py]
+hooks: [hack/docs/hooks.py, hack/docs/offline.py]
 extra_css: [assets/site.css]
 
 strict: true
