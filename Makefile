@@ -199,6 +199,7 @@ $(NIGHTLY_SUITES) $(NIGHTLY_VARIANTS): require-root build servers tools
 $(NIGHTLY_SUITES): nightly-%:
 	$(GO_TEST_SUITE) -timeout 2h -v ./test/nightly/$*
 nightly-node: servers-nightly
+nightly-platforms: tools-platforms provider-arm64
 nightly-integration:
 	$(GO_TEST_SUITE) ./test/integration/...
 nightly-vault:
@@ -251,6 +252,10 @@ build: provider manager ## Build bin/bao-kms-provider and bin/bao-kms-manager
 provider manager:
 	@echo "Building $(BIN)/bao-kms-$@ $(VERSION)"
 	@go build -ldflags '$(LDFLAGS)' -o $(BIN)/bao-kms-$@ ./cmd/$@
+
+.PHONY: provider-arm64
+provider-arm64:
+	@GOOS=linux GOARCH=arm64 $(MAKE) provider BIN=$(BIN)/linux-arm64
 
 .PHONY: run
 run: manager ## Run the KMSRotationPlan controller against the current kubeconfig context (ARGS=...)
@@ -317,6 +322,11 @@ servers-nightly: ## Build kube-router and a seal plugin, which only the nightly 
 .PHONY: tools
 tools: ## Extract Prometheus, containerd and SQL servers from Debian packages into bin/tools
 	@hack/tools.sh
+
+.PHONY: tools-platforms
+tools-platforms: ## Install dnf, QEMU, umoci and OpenTofu, which only the nightly tests need
+	@hack/tools.sh platforms
+	@go run ./hack/servers/build opentofu
 
 .PHONY: require-root
 require-root:

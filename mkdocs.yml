@@ -68,6 +68,7 @@ nav:
       - hosted.md
       - install/manual.md
       - install/init.md
+      - OpenTofu and Terraform: install/opentofu.md
       - install/migrate.md
       - vault.md
       - release.md

@@ -2,7 +2,7 @@
 # Extracts test tools from Debian packages into bin/tools: Prometheus and promtool for the alert
 # tests, unless both are in PATH, the container runtime, iptables and SSH for the test nodes, the
 # databases for test/e2e/kine, a TPM emulator, and a registry and skopeo for hack/release. Ansible
-# comes from PyPI.
+# comes from PyPI. With the argument "platforms", it extracts only the tools of test/nightly/platforms.
 # The script installs no system packages, needs no root, and prints nothing if the tools are present.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -60,7 +60,26 @@ extract_with_libraries() {
 	mv "$work/$name" "$dir/$name"
 }
 
+# extract_platform_tools extracts umoci, QEMU for arm64, and dnf. dnf runs on a minimal test machine,
+# so it gets all of its dependencies, including those that this system has.
+extract_platform_tools() {
+	local packages
+	update_package_lists || true
+	mapfile -t packages < <(apt-get "${apt_options[@]}" -o Dir::State::status=/dev/null \
+		--simulate --no-install-recommends install dnf rpm | awk '/^Inst / {print $2}')
+	[ "${#packages[@]}" -gt 0 ] || fail "APT does not offer dnf; check the network connection and the APT sources"
+	extract_packages "$work/platforms/dnf" "${packages[@]}"
+	rm -rf "$work"/platforms/dnf/usr/share/{doc,locale,man}
+	extract_packages "$work/programs" qemu-user-static umoci
+	mv "$work"/programs/usr/bin/{qemu-aarch64-static,umoci} "$work/platforms"
+	mv "$work/platforms" "$dir/platforms"
+}
+
 mkdir -p "$dir"
+if [ "${1:-}" = platforms ]; then
+	[ -d "$dir/platforms" ] || extract_platform_tools
+	exit
+fi
 if ! { is_usable promtool && is_usable prometheus; } && ! { is_usable "$dir/promtool" && is_usable "$dir/prometheus"; }; then
 	extract_packages "$work/prometheus" prometheus
 	for tool in promtool prometheus; do

@@ -32,6 +32,9 @@ jobs:
       # The runner has conda, but the container below does not.
       - name: Install the test programs from conda-forge
         run: PATH="$PATH:$CONDA/bin" go run ./hack/servers/build vault seaweedfs cosign helm kubernetes-oldest
+      - name: Install OpenTofu from conda-forge
+        if: contains(inputs.targets, 'nightly')
+        run: PATH="$PATH:$CONDA/bin" go run ./hack/servers/build opentofu
       - name: Run make on Debian
         env:
           TARGETS: ${{ inputs.targets }}

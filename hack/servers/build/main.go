@@ -43,6 +43,7 @@ var components = []component{
 var nightlyComponents = []component{
 	{name: "kube-router", source: "kube-router"},
 	{name: "seal-plugin", source: "seal-plugin"},
+	{name: "opentofu", fetch: fetchOpenTofu},
 }
 
 // controlPlane is the newest supported control plane, which the end-to-end tests use.

@@ -6,7 +6,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"sync"
 	"testing"
 	"time"
@@ -75,24 +74,37 @@ func CopyBinaries(t *testing.T, n *node.Node, dir string) {
 
 // buildRelease packages the binaries once for all tests and returns the release directory.
 var buildRelease = sync.OnceValues(func() (string, error) {
-	paths, err := framework.FindBinaries()
+	root, err := framework.Root()
 	if err != nil {
 		return "", err
 	}
-	binDir, distDir := filepath.Join(sharedDir, "bin"), filepath.Join(sharedDir, "dist")
-	if err := os.Mkdir(binDir, 0o755); err != nil {
+	return WriteRelease("v1.0.0", filepath.Join(root, "bin"))
+})
+
+// WriteRelease runs the release tool and returns the release directory, which Main removes. Each of
+// platformDirs contains both binaries for one platform.
+func WriteRelease(version string, platformDirs ...string) (string, error) {
+	root, err := framework.Root()
+	if err != nil {
 		return "", err
 	}
-	if err := os.Symlink(filepath.Join(paths.Root, "bin"), filepath.Join(binDir, runtime.GOARCH)); err != nil {
+	binDir, err := os.MkdirTemp(sharedDir, "release")
+	if err != nil {
 		return "", err
 	}
-	cmd := exec.Command("go", "run", ".", "-version", "v1.0.0", "-date", "2026-01-02T03:04:05Z", "-bin-dir", binDir, "-output-dir", distDir)
-	cmd.Dir = filepath.Join(paths.Root, "hack", "release")
+	for _, dir := range platformDirs {
+		if err := os.Symlink(dir, filepath.Join(binDir, filepath.Base(dir))); err != nil {
+			return "", err
+		}
+	}
+	distDir := binDir + "-dist"
+	cmd := exec.Command("go", "run", ".", "-version", version, "-date", "2026-01-02T03:04:05Z", "-bin-dir", binDir, "-output-dir", distDir)
+	cmd.Dir = filepath.Join(root, "hack", "release")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("building the release: %w\n%s", err, out)
 	}
 	return distDir, nil
-})
+}
 
 // RunScript runs a script in installDir and logs its duration and output.
 func RunScript(t *testing.T, n *node.Node, name, script string) string {
