@@ -224,6 +224,8 @@ func (p planner) planRestartOrScaleUp() Step {
 			voters++
 		case n.Ready && n.Unverified:
 			return p.waitStep("waiting for node %d to report the requested version", n.Ordinal)
+		case n.Leader && n.Healthy && n.Ready && !n.Outdated && p.Current.Size == 1 && p.Desired.Size > 1:
+			voters++ // The only node has reported its own health, so scaling up need not wait for it to be stable.
 		case n.Peer:
 			return p.waitStep("waiting for node %d to become a healthy voter", n.Ordinal)
 		case n.Ready && p.Desired.contains(n.Ordinal):

@@ -155,6 +155,19 @@ func TestRecreatedStatefulSetCoversRunningPods(t *testing.T) {
 	}
 }
 
+// The wait would add ten seconds to the creation of every cluster.
+func TestFirstVoterNeedNotBeStableToScaleUp(t *testing.T) {
+	first := Node{HasPod: true, HasVolume: true, Ready: true, Peer: true, Voter: true, Healthy: true, Leader: true}
+	s := State{Desired: Range{0, 3}, Current: Range{0, 1}, HasLeader: true, Nodes: []Node{first}}
+	if got := Next(s); got.Ordinals != s.Desired {
+		t.Errorf("step = %+v, want all nodes to be added", got)
+	}
+	s.Nodes[0].Outdated = true
+	if got := Next(s); got.Action != NoAction || got.Ordinals != s.Current {
+		t.Errorf("step for an outdated voter = %+v, want a wait", got)
+	}
+}
+
 // A deleted PVC keeps its data only as long as its pod exists.
 func TestOnlyVoterWithDeletedPVCIsNotRestarted(t *testing.T) {
 	for _, ready := range []bool{true, false} {
