@@ -4,16 +4,21 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/wait"
 	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/log"
 
 	"github.com/baokms/baokms/api/v1alpha1"
 	"github.com/baokms/baokms/internal/controller/openbaocluster/decide"
 	"github.com/baokms/baokms/internal/controller/openbaocluster/render"
 )
+
+const removalPollInterval = 250 * time.Millisecond
 
 // membershipReconciler restarts, replaces and removes nodes.
 type membershipReconciler struct {
@@ -55,6 +60,27 @@ func (r *membershipReconciler) reconcile(ctx context.Context, step decide.Step) 
 		return r.writer.Delete(ctx, r.observed.pods[fmt.Sprintf("%s-%d", render.ReadReplicasName(r.cluster), step.Ordinal)])
 	case decide.DeleteVolume:
 		return r.deleteVolumeAndPod(ctx, r.observed.workloadState, name)
+	}
+	return nil
+}
+
+// removePeer returns when the autopilot state shows the removal. OpenBao refreshes that state only every
+// two seconds, and the next reconciliation would otherwise count the node and remove another one.
+func (r *membershipReconciler) removePeer(ctx context.Context, id string) error {
+	leader, err := r.connector.newLeaderClient(ctx, r.observed)
+	if err == nil {
+		_, err = leader.Logical().WriteWithContext(ctx, "sys/storage/raft/remove-peer", map[string]any{"server_id": id})
+	}
+	if err != nil {
+		return fmt.Errorf("removing Raft peer %s: %w", id, err)
+	}
+	log.FromContext(ctx).Info("Removed Raft peer", "peer", id)
+	err = wait.PollUntilContextTimeout(ctx, removalPollInterval, raftDetectionDelay, true, func(ctx context.Context) (bool, error) {
+		state, err := leader.Sys().RaftAutopilotStateWithContext(ctx)
+		return err == nil && state != nil && state.Servers[id] == nil, nil
+	})
+	if err != nil {
+		return fmt.Errorf("waiting for OpenBao to report the removal of Raft peer %s: %w", id, err)
 	}
 	return nil
 }

@@ -158,7 +158,7 @@ func TestNullInRequestDataBlocksSelfInit(t *testing.T) {
 func TestRemovePeerMarksPVCFirst(t *testing.T) {
 	g, f := gomega.NewWithT(t), newNodeFixture(t, &v1alpha1.OpenBaoCluster{})
 	ctx, readLog := captureLog(t)
-	writes := f.recordOpenBaoWrites(t, respondWith("{}"))
+	writes := f.recordOpenBaoWrites(t, respondWith(`{"data":{"servers":{"bao-0":{}}}}`))
 	step := decide.Step{Action: decide.RemovePeer, Ordinal: 1}
 
 	// If the PVC cannot be marked because it changed, the peer is not removed.
@@ -173,6 +173,22 @@ func TestRemovePeerMarksPVCFirst(t *testing.T) {
 	g.Expect(f.exists(t, f.pvc)).To(gomega.BeTrue())
 	g.Expect(f.pvc.Annotations).To(gomega.HaveKey(AnnotationReplace))
 	goldentest.Check(t, "testdata/logs/remove-peer.txt", readLog())
+}
+
+func TestRemovePeerOutlastsOutdatedAutopilotState(t *testing.T) {
+	g, f := gomega.NewWithT(t), newNodeFixture(t, &v1alpha1.OpenBaoCluster{})
+	var reads atomic.Int32
+	f.recordOpenBaoWrites(t, func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodGet && reads.Add(1) <= 2 {
+			respondWith(`{"data":{"servers":{"bao-0":{},"bao-1":{}}}}`)(w, r)
+		} else {
+			respondWith(`{"data":{"servers":{"bao-0":{}}}}`)(w, r)
+		}
+	})
+	g.Expect(f.membership().removePeer(t.Context(), "bao-1")).To(gomega.Succeed())
+	state, err := f.connector().readAutopilotState(t.Context(), f.observed, "bao-0")
+	g.Expect(err).To(gomega.Succeed())
+	g.Expect(state.Servers).NotTo(gomega.HaveKey("bao-1"))
 }
 
 func TestStepDownUsesLoginToken(t *testing.T) {

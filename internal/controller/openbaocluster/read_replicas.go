@@ -2,11 +2,8 @@ package openbaocluster
 
 import (
 	"context"
-	"fmt"
 	"strconv"
 	"strings"
-
-	"sigs.k8s.io/controller-runtime/pkg/log"
 
 	"github.com/baokms/baokms/internal/controller/openbaocluster/render"
 )
@@ -37,18 +34,6 @@ func (r *membershipReconciler) reconcileReadReplicaRemoval(ctx context.Context) 
 			return err
 		}
 	}
-	return nil
-}
-
-func (r *membershipReconciler) removePeer(ctx context.Context, id string) error {
-	leader, err := r.connector.newLeaderClient(ctx, r.observed)
-	if err == nil {
-		_, err = leader.Logical().WriteWithContext(ctx, "sys/storage/raft/remove-peer", map[string]any{"server_id": id})
-	}
-	if err != nil {
-		return fmt.Errorf("removing Raft peer %s: %w", id, err)
-	}
-	log.FromContext(ctx).Info("Removed Raft peer", "peer", id)
 	return nil
 }
 

@@ -30,6 +30,7 @@ func TestOpenBaoMembershipAsRoot(t *testing.T) {
 	f.RunStep("excludes a partitioned standby", func() { testPartitionedStandby(f) })
 	f.RunStep("keeps quorum during a bad rollout", func() { testBadRollout(f) })
 	f.RunStep("isolates and replaces a hijacked pod", func() { testHijackedPod(f) })
+	f.RunStep("replaces all volumes, one at a time", func() { testReplacementOfAllVolumes(f) })
 	f.RunStep("starts without the controller", func() { testColdStart(f) })
 }
 
@@ -165,6 +166,29 @@ kubectl wait --for=condition=Ready --timeout=4m pod/bao-0`)
 	if got := f.Run("kubectl get pvc data-bao-0 -o jsonpath='{.spec.resources.requests.storage}'"); got != "5Gi" {
 		f.T.Errorf("the replacement PVC requests %s, want 5Gi", got)
 	}
+}
+
+// testReplacementOfAllVolumes marks every volume at once. OpenBao's own list of peers must never have fewer
+// than two voters.
+func testReplacementOfAllVolumes(f *nodetest.OpenBao) {
+	listClaims := func() []string {
+		return strings.Fields(f.Run("kubectl get pvc --ignore-not-found data-bao-{0..2} -o jsonpath='{.items[*].metadata.uid}'"))
+	}
+	original := listClaims()
+	f.Run(`bao write -field=ciphertext transit/encrypt/test plaintext=c2VlZA== > ciphertext
+kubectl annotate pvc data-bao-{0..2} kms.baokms.io/replace=yes`)
+	for remaining := len(original) - 1; remaining >= 0; remaining-- {
+		f.WaitFor("the next volume to be replaced", func() bool {
+			// The request fails during an election.
+			if peers := f.Run("bao operator raft list-peers || true"); strings.Count(peers, " true") == 1 {
+				f.T.Fatalf("only one voter is left:\n%s", peers)
+			}
+			return len(slices.DeleteFunc(listClaims(), func(uid string) bool { return !slices.Contains(original, uid) })) <= remaining
+		})
+	}
+	f.WaitReady()
+	waitForConsistentService(f)
+	f.Run("bao write -field=plaintext transit/decrypt/test ciphertext=@ciphertext | grep -x c2VlZA==")
 }
 
 // testColdStart forces a new revision, stops the controller and re-creates all pods.
