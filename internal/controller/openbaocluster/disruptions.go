@@ -60,7 +60,7 @@ func (sc *clusterScope) reconcilePausedBudget(ctx context.Context, observed work
 	}
 	desired := render.DesiredState{BlockEvictions: blockEvictions}
 	for name, pod := range observed.pods {
-		if pod.Labels[render.LabelServing] == "false" {
+		if !isLabeledAsServing(pod) {
 			desired.Excluded = append(desired.Excluded, name)
 		}
 	}

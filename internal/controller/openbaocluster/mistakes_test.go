@@ -135,6 +135,22 @@ func TestAvailableRequiresTheService(t *testing.T) {
 	}
 }
 
+func TestServiceWithoutEndpointsIsNotProbed(t *testing.T) {
+	rc := newDeployedReconciliation(t)
+	rc.stubToken()
+	rc.stubOpenBao(t, func(host string) string {
+		if host == "bao" {
+			t.Error("the controller sent a request that could only time out")
+		}
+		return `{"initialized":true,"cluster_id":"original","data":{"leader":"bao-0","servers":{"bao-0":{"healthy":true}}}}`
+	})
+	for _, pod := range rc.observed.pods {
+		metav1.SetMetaDataLabel(&pod.ObjectMeta, render.LabelServing, "false")
+	}
+	rc.setRaftStatus(rc.connector().observeRaft(t.Context(), rc.observed.workloadState), rc.tls, decide.Step{Converged: true})
+	rc.expectCondition(t, v1alpha1.ConditionAvailable, metav1.ConditionFalse, reasonServiceUnreachable, "no pod")
+}
+
 func TestAvailableRequiresAddressOfLoadBalancer(t *testing.T) {
 	rc := newDeployedReconciliation(t)
 	rc.stubToken()

@@ -61,7 +61,7 @@ func (c *connector) observeRaft(ctx context.Context, workloads workloadState) ob
 		if err == nil && state != nil {
 			observed.raft, observed.raftErr = state, nil
 			c.detectStalledFollowers(ctx, observed)
-			observed.serviceErr = cmp.Or(c.probeService(ctx, observed.clusterID), c.checkLoadBalancer(ctx))
+			observed.serviceErr = cmp.Or(c.probeService(ctx, observed), c.checkLoadBalancer(ctx))
 			break
 		}
 		if observed.raftErr == nil {
@@ -73,7 +73,11 @@ func (c *connector) observeRaft(ctx context.Context, workloads workloadState) ob
 
 // probeService returns an error unless a request through the client Service reaches an unsealed node of
 // the cluster.
-func (c *connector) probeService(ctx context.Context, clusterID string) error {
+func (c *connector) probeService(ctx context.Context, observed observedState) error {
+	// Such requests would time out, and delay the step that adds a pod to the Service.
+	if !slices.ContainsFunc(slices.Collect(maps.Values(observed.pods)), isLabeledAsServing) {
+		return errors.New("no pod is ready to serve clients")
+	}
 	service, err := c.newHostClient(render.ServerName(c.cluster), serviceAttemptTimeout)
 	if err != nil {
 		return err
@@ -84,13 +88,15 @@ func (c *connector) probeService(ctx context.Context, clusterID string) error {
 		if health, err = service.Sys().HealthWithContext(ctx); err != nil {
 			continue
 		}
-		if !health.Sealed && health.ClusterID == clusterID {
+		if !health.Sealed && health.ClusterID == observed.clusterID {
 			return nil
 		}
 		err = errors.New("the pod that responded is sealed or belongs to another cluster")
 	}
 	return err
 }
+
+func isLabeledAsServing(pod *corev1.Pod) bool { return pod.Labels[render.LabelServing] != "false" }
 
 // checkLoadBalancer returns an error if clients outside the Kubernetes cluster have no address to connect
 // to. The controller sends no request there, because a firewall may admit only those clients.

@@ -66,7 +66,7 @@ func (r *trafficReconciler) observedEndpoints() map[string]decide.Endpoint {
 		endpoints[name] = decide.Endpoint{
 			Identity: r.observed.podIdentity(name),
 			Ready:    isPodReady(pod),
-			Serving:  pod.Labels[render.LabelServing] != "false" && r.phase != initNewCluster,
+			Serving:  isLabeledAsServing(pod) && r.phase != initNewCluster,
 			Joined:   r.observed.hasJoined(name),
 			Healthy:  r.observed.isHealthyPeer(name),
 		}
