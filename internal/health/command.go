@@ -6,13 +6,16 @@ import (
 	"strings"
 )
 
-// DoctorCommand diagnoses the node on which it runs.
-const DoctorCommand = "bao-kms-provider doctor"
+// asProviderUser precedes a command that reads a provider's state, which it refuses to do as root.
+const asProviderUser = "runuser -u openbao-kms -- "
+
+// DoctorCommand diagnoses the node on which root runs it.
+const DoctorCommand = asProviderUser + "bao-kms-provider doctor"
 
 // Descriptions of the facts that only a node has, each with the command that checks them.
 const (
 	SkippedStoredData    = "the objects in etcd (kubectl baokms evidence)"
-	SkippedProviderFiles = "the providers' files (" + DoctorCommand + ")"
+	SkippedProviderFiles = "the providers' files (bao-kms-provider doctor)"
 )
 
 var (

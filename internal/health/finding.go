@@ -75,7 +75,7 @@ type description struct {
 const (
 	lostVersionAdvice   = "; if no snapshot has the version, follow docs/lost-key-version.md"
 	unusedAdvice        = "verify that kube-apiserver is running with --encryption-provider-config, and that the file lists the provider"
-	doctorAdvice        = "run doctor as root on the node, and follow its advice"
+	doctorAdvice        = "run doctor on the node, and follow its advice"
 	memoryRestoreAdvice = "set state.retiredBefore to {version} in the provider's configuration, and restart the replicas one at a time"
 	writeAdvice         = "create or update a Secret through this API server, then check again"
 )
@@ -111,7 +111,7 @@ var descriptions = []description{
 		"make the --encryption-provider-config file byte-identical on every node, keeping each provider that any of them lists, " +
 			"and restart API servers that do not reload it automatically"},
 	{ReasonReadsFail, report.Fail, "the API server fails to decrypt objects{on}",
-		"run doctor as root on the node; if it finds no cause, 'kubectl baokms evidence' shows which providers the EncryptionConfiguration must list"},
+		"run doctor on the node; if it finds no cause, 'kubectl baokms evidence' shows which providers the EncryptionConfiguration must list"},
 	{ReasonSecretsOmitted, report.Fail, "the EncryptionConfiguration does not list Secrets{on}, so they are stored in plaintext",
 		"add secrets to its resources, with the kms provider first and identity last, then run 'kubectl baokms rewrite secrets'"},
 	{ReasonAPIServerNotReady, report.Fail, "the API server is not ready{on}", "if it is not starting or stopping, check the kube-apiserver log"},
@@ -178,7 +178,7 @@ func (f Finding) Command(key TransitKey) string {
 		if f.IsInMemory {
 			return ""
 		}
-		return fmt.Sprintf("bao-kms-provider restore-versions --versions %d", f.Version)
+		return fmt.Sprintf("%sbao-kms-provider restore-versions --versions %d", asProviderUser, f.Version)
 	case ReasonStartupFails, ReasonProviderNotReady, ReasonKMSCheckFailed, ReasonReadsFail:
 		return DoctorCommand
 	}

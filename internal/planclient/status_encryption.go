@@ -175,7 +175,7 @@ func (s clusterState) listSkipped(hasReports bool) []string {
 	if hasReports {
 		skipped = append(skipped, health.SkippedProviderFiles)
 	} else {
-		skipped = append(skipped, "the KMS plugins and their key versions ("+health.DoctorCommand+")")
+		skipped = append(skipped, "the KMS plugins and their key versions (bao-kms-provider doctor)")
 	}
 	var metricsErr, readErr error
 	for _, o := range s.servers.Servers {
