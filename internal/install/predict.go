@@ -14,6 +14,7 @@ import (
 	"github.com/baokms/baokms/internal/bundle"
 	"github.com/baokms/baokms/internal/health"
 	"github.com/baokms/baokms/internal/install/transition"
+	"github.com/baokms/baokms/internal/provider/config"
 )
 
 // predictStep refuses a step after which the API server would predictably fail, or the installation
@@ -103,6 +104,21 @@ func checkAccess(apiServerGroups []int64, group string) error {
 		"EncryptionConfiguration nor the provider's socket; set server.socketGroup in config.yaml to one of its groups (%v), "+
 		"run 'kubectl baokms init' again, and add the user %s to that group, as described in %s",
 		group, apiServerGroups, providerUser, manualGuide)
+}
+
+// checkEarlierProviders refuses to add a provider from before a key migration while it is stopped. The API
+// server would reject the file on a reload, and would not become ready after a restart. Other plugins are not
+// checked, because their sockets can have another path in the API server's pod.
+func checkEarlierProviders(from, to transition.Layout, ownSocket string, isListening func(socket string) bool) error {
+	for _, key := range to.ListKeys() {
+		instance, _ := config.InstanceForSocket(key.Material)
+		if key.Material == instance.SocketPath() && key.Material != ownSocket && !from.Uses(key.Material) && !isListening(key.Material) {
+			return refuse("the API server needs the earlier provider %s again, but nothing listens on %s; run "+
+				"'systemctl enable --now %s' on every node and repeat this command; if a node lacks that provider, "+
+				"see docs/migrate-key.md#restore-an-older-backup", key.Name, key.Material, instance.Name())
+		}
+	}
+	return nil
 }
 
 // checkStoredVersions refuses if an object needs a key version that the provider cannot decrypt. A

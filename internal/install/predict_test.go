@@ -3,10 +3,13 @@ package install
 import (
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/baokms/baokms/api/report"
+	"github.com/baokms/baokms/internal/apiserver/encryptionconfig"
 	"github.com/baokms/baokms/internal/health"
+	"github.com/baokms/baokms/internal/install/transition"
 	"github.com/baokms/baokms/internal/testutil/must"
 )
 
@@ -68,5 +71,30 @@ func TestEtcdDataDirectoryComesFromItsManifest(t *testing.T) {
   volumes: [{name: data, hostPath: {path: /srv/etcd}}]`), 0o600))
 	if got := findEtcdDataDir(path); got != "/srv/etcd/db" {
 		t.Errorf("got %s, want /srv/etcd/db", got)
+	}
+}
+
+func TestStoppedEarlierProviderIsNotAdded(t *testing.T) {
+	newKey := func(socket string) encryptionconfig.Key {
+		return encryptionconfig.Key{Type: encryptionconfig.KMSv2, Name: "prod", Material: socket}
+	}
+	own, earlier, foreign := newKey("/run/openbao-kms/kms-3.sock"), newKey("/run/openbao-kms/kms-2.sock"), newKey("/kms/plugin.sock")
+	newLayout := func(keys ...encryptionconfig.Key) transition.Layout { return transition.Layout{"secrets": keys} }
+	for _, test := range []struct {
+		name                   string
+		from, to               transition.Layout
+		isListening, isRefused bool
+	}{
+		{"stopped", newLayout(own), newLayout(own, earlier), false, true},
+		{"stopped, and the API server has no file", nil, newLayout(own, earlier), false, true},
+		{"running", newLayout(own), newLayout(own, earlier), true, false},
+		{"already listed", newLayout(earlier, own), newLayout(own, earlier), false, false},
+		{"the bundle's provider, which the step starts", newLayout(earlier), newLayout(earlier, own), false, false},
+		{"another plugin", newLayout(own), newLayout(own, foreign), false, false},
+	} {
+		err := checkEarlierProviders(test.from, test.to, own.Material, func(string) bool { return test.isListening })
+		if (err != nil) != test.isRefused || err != nil && !strings.Contains(err.Error(), "enable --now bao-kms-provider-2'") {
+			t.Errorf("%s: checkEarlierProviders() = %v, want a refusal: %t", test.name, err, test.isRefused)
+		}
 	}
 }

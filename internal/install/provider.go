@@ -372,7 +372,11 @@ func (i *installer) readSocketTime() time.Time {
 }
 
 func (i *installer) isProviderListening(ctx context.Context) bool {
-	conn, err := (&net.Dialer{Timeout: requestTimeout}).DialContext(ctx, "unix", i.spec.socketPath)
+	return isSocketListening(ctx, i.spec.socketPath)
+}
+
+func isSocketListening(ctx context.Context, path string) bool {
+	conn, err := (&net.Dialer{Timeout: requestTimeout}).DialContext(ctx, "unix", path)
 	return err == nil && conn.Close() == nil
 }
 

@@ -59,6 +59,10 @@ func (i *installer) applyStep(ctx context.Context, o observation, step transitio
 	if step.Action == transition.RemoveKeys && i.goalPath != i.spec.configPath {
 		return i.removeSettings(ctx)
 	}
+	isListening := func(socket string) bool { return isSocketListening(ctx, socket) }
+	if err := checkEarlierProviders(o.Current, step.Layout, i.spec.socketPath, isListening); err != nil {
+		return err
+	}
 	content, err := i.spec.renderLayout(step.Layout, o.file, i.goal)
 	if err != nil {
 		return err
