@@ -163,7 +163,7 @@ GO_TEST_SUITE := KUBEBUILDER_ASSETS=$(CURDIR)/bin/servers $(GO_TEST_UNCACHED)
 E2E_SUITES := $(patsubst test/e2e/%/,e2e-%,$(sort $(wildcard test/e2e/*/)))
 # These suites either saturate the CPU or use production timeouts, so they run alone. The others
 # mostly wait for servers, so they run two at a time.
-E2E_SERIAL   := e2e-resilience e2e-faults e2e-node
+E2E_SERIAL   := e2e-resilience e2e-faults e2e-robustness e2e-node
 E2E_PARALLEL := $(filter-out $(E2E_SERIAL),$(E2E_SUITES)) e2e-packaging e2e-vault e2e-hack
 
 .PHONY: test-e2e
@@ -219,6 +219,16 @@ SOAKTIME ?= 30m
 soak: require-root build envtest ## Inject random faults for SOAKTIME (requires root; SEED=N repeats a schedule)
 	KUBEBUILDER_ASSETS=$${KUBEBUILDER_ASSETS:-bin/servers/envtest} \
 		$(GO_TEST_UNCACHED) -timeout 0 -v ./test/e2e/faults -args -seed $(SEED) -duration $(SOAKTIME)
+
+ROBUSTNESSTIME ?= 30m
+# A file of steps to replay instead of random histories. With SHORTEN=true, a failing one is also shortened.
+HISTORY ?=
+SHORTEN ?= false
+
+.PHONY: robustness
+robustness: require-root build servers tools ## Operate clusters at random for ROBUSTNESSTIME (requires root; SEED=N, HISTORY=FILE)
+	$(GO_TEST_SUITE) -timeout 0 -v -run $(if $(HISTORY),Saved,Random) ./test/nightly/robustness -args \
+		-seed $(SEED) -duration $(ROBUSTNESSTIME) -history '$(abspath $(HISTORY))' -shorten=$(SHORTEN)
 
 FUZZTIME ?= 2m
 

@@ -177,4 +177,5 @@ nav:
           - design/openbao-seal.md
           - design/release.md
           - design/testing.md
+          - design/robustness.md
           - design/style.md

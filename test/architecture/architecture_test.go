@@ -280,3 +280,14 @@ func TestControllerDecisionLogicIsPure(t *testing.T) {
 		assertNoDependency(t, p, "k8s.io/client-go")
 	}
 }
+
+// An oracle that shared the product's decisions would share its mistakes.
+func TestRobustnessTestImportsNoProductCode(t *testing.T) {
+	for path, p := range listPackages(t, false, "./test/framework/robustness") {
+		for _, imported := range p.Imports {
+			if strings.HasPrefix(imported, module) && !isTestCode(imported) {
+				t.Errorf("%s must not import %s; run the binaries instead", path, imported)
+			}
+		}
+	}
+}

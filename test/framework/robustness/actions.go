@@ -1,0 +1,92 @@
+package robustness
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+)
+
+// The errors of an action. Neither fails the test.
+var (
+	// errImpossible means that the action has done nothing, because the cluster is in another state.
+	errImpossible = errors.New("the step is impossible")
+	// errRefused means that a command has failed or was interrupted.
+	errRefused = errors.New("the command has failed")
+)
+
+// action is something that an administrator does.
+type action struct {
+	perform func(c *cluster, ctx context.Context, s Step) error
+	// isCommand means that the product performs the action or approves it first. It must then be safe in
+	// every state, with any slip and any fault.
+	isCommand            bool
+	usesNode, usesChoice bool
+	// slips lists those that only some actions can have.
+	slips []Slip
+}
+
+// recoverAction follows the product's advice until every verdict is positive. It also ends every history.
+const recoverAction = "recover"
+
+var actions = map[string]action{
+	"install":          {perform: (*cluster).install, isCommand: true, usesNode: true, slips: []Slip{WrongNode, Outdated}},
+	"install-all":      {perform: (*cluster).installAll, isCommand: true, slips: []Slip{Outdated}},
+	"add-resource":     {perform: (*cluster).addResource, isCommand: true},
+	"replace-ca":       {perform: (*cluster).replaceCA},
+	"remove-old-ca":    {perform: (*cluster).removeOldCA},
+	"migrate-key":      {perform: (*cluster).migrateKey},
+	"finish-migration": {perform: (*cluster).finishMigration, isCommand: true},
+
+	"admit-node":  {perform: (*cluster).admitNode},
+	"join-node":   {perform: (*cluster).joinNode},
+	"remove-node": {perform: (*cluster).removeNode, usesNode: true},
+	"revoke-node": {perform: (*cluster).revokeNode, isCommand: true},
+
+	"rotate":                   {perform: (*cluster).rotate},
+	"await-rotation":           {perform: (*cluster).awaitRotation, isCommand: true},
+	"rewrite":                  {perform: (*cluster).rewrite, isCommand: true, usesChoice: true},
+	"raise-encryption-minimum": {perform: (*cluster).raiseEncryptionMinimum},
+	"plan-retirement":          {perform: (*cluster).planRetirement, isCommand: true},
+	"apply-retirement":         {perform: (*cluster).applyRetirement, isCommand: true, usesNode: true, slips: []Slip{Outdated}},
+	"raise-decryption-minimum": {perform: (*cluster).raiseDecryptionMinimum, isCommand: true},
+	"trim":                     {perform: (*cluster).trim, isCommand: true},
+
+	"back-up-etcd":    {perform: (*cluster).backUpEtcd},
+	"restore-etcd":    {perform: (*cluster).restoreEtcd, usesChoice: true},
+	"restore-openbao": {perform: (*cluster).restoreOpenBao, usesChoice: true},
+
+	"re-create-key":       {perform: (*cluster).recreateKey},
+	"lose-directory":      {perform: (*cluster).loseDirectory, usesNode: true, usesChoice: true},
+	"reset-provider":      {perform: (*cluster).resetProvider, usesNode: true},
+	"restart-api-server":  {perform: (*cluster).restartAPIServer, usesNode: true},
+	"drop-flags":          {perform: (*cluster).dropFlags, usesNode: true},
+	"lower-minimums":      {perform: (*cluster).lowerMinimums},
+	"raise-minimum-early": {perform: (*cluster).raiseMinimumEarly},
+	"retire-without-scan": {perform: (*cluster).retireWithoutScan, usesNode: true},
+
+	recoverAction: {},
+}
+
+func listActions() []string { return slices.Sorted(maps.Keys(actions)) }
+
+func (a action) listSlips() []Slip {
+	slips := append([]Slip{Skipped, Repeated}, a.slips...)
+	if a.isCommand {
+		slips = append(slips, Interrupted)
+	}
+	return slips
+}
+
+// check converts the result of a command to that of an action.
+func (r result) check() error {
+	if r.exitCode != 0 {
+		return errRefused
+	}
+	return nil
+}
+
+// administer runs a command on the workstation.
+func (c *cluster) administer(ctx context.Context, script string) error {
+	return c.workstation.run(ctx, nil, script).check()
+}

@@ -1,0 +1,184 @@
+package robustness
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+)
+
+const (
+	// recoveryTimeout exceeds the five minutes for which the product remembers a failed decryption.
+	recoveryTimeout = 10 * time.Minute
+	// repeatDelay is how long the administrator waits for a step to take effect before repeating it.
+	repeatDelay = time.Minute
+)
+
+// skill is a step that the administrator can take if a command advises it. The administrator does not know
+// which state the cluster is in.
+type skill struct {
+	name string
+	// advice matches the output of a failed command, with single spaces between its words.
+	advice *regexp.Regexp
+	// perform receives the host of that command, which is nil for the workstation, and the match with its
+	// groups. It returns errImpossible if the advice has a condition that does not hold.
+	perform func(c *cluster, ctx context.Context, h *host, match []string) error
+}
+
+// skills is ordered with causes before their effects.
+var skills = []skill{
+	{"restore OpenBao", regexp.MustCompile(`(?i)restore (the (original )?(Transit )?key|an? [^.;]*snapshot|OpenBao from)`),
+		func(c *cluster, ctx context.Context, _ *host, _ []string) error { return c.rescueOpenBao(ctx) }},
+	{"run init", regexp.MustCompile(`(?i)run '?(kubectl baokms )?init\b`),
+		func(c *cluster, ctx context.Context, _ *host, _ []string) error {
+			return c.runInit(ctx, "--nodes "+c.listHostNames())
+		}},
+	{"lower the minimum", regexp.MustCompile(`(?i)lower min_decryption_version to (\d+)`),
+		func(c *cluster, ctx context.Context, _ *host, match []string) error {
+			return c.configureKey(ctx, "min_decryption_version=%s", match[1])
+		}},
+	{"restore versions", regexp.MustCompile(`(runuser -u \S+ -- )?bao-kms-provider restore-versions --versions \d+(,\d+)*`), (*cluster).restoreVersions},
+	{"start a provider", regexp.MustCompile(`'(systemctl enable --now bao-kms-provider\S*)' on every node`), (*cluster).startProvider},
+	{"delete a Node", regexp.MustCompile(`kubectl delete node (cp-\d+)`),
+		func(c *cluster, ctx context.Context, _ *host, match []string) error {
+			if c.findHost(match[1]) != nil {
+				return errImpossible
+			}
+			return c.deleteNode(ctx, match[1])
+		}},
+	{"delete the Lease", regexp.MustCompile(`interrupted on (cp-\d+);[^']*'(kubectl [^']*delete lease [^']*)'`),
+		func(c *cluster, ctx context.Context, _ *host, match []string) error {
+			if c.findHost(match[1]) != nil {
+				return errImpossible
+			}
+			return c.administer(ctx, match[2])
+		}},
+	{"allow identity", regexp.MustCompile(`--allow identity`),
+		func(_ *cluster, ctx context.Context, h *host, match []string) error {
+			if h == nil {
+				return errImpossible
+			}
+			return h.run(ctx, pick(h.bundles, 0), installCommand+" --wait "+match[0]).check()
+		}},
+}
+
+func (c *cluster) findHost(name string) *host {
+	if i := slices.IndexFunc(c.hosts, func(h *host) bool { return h.name == name }); i >= 0 {
+		return c.hosts[i]
+	}
+	return nil
+}
+
+// restoreVersions changes every host that has retired the versions.
+func (c *cluster) restoreVersions(ctx context.Context, _ *host, match []string) error {
+	err := errImpossible
+	for _, h := range c.hosts {
+		if result := c.changeRegistry(ctx, h, *c.monitored.Load(), match[0]); !errors.Is(result, errImpossible) {
+			err = result
+		}
+	}
+	return err
+}
+
+// startProvider starts an earlier provider on every host.
+func (c *cluster) startProvider(ctx context.Context, _ *host, match []string) (err error) {
+	for _, h := range c.hosts {
+		err = errors.Join(err, h.run(ctx, nil, match[1]).check())
+	}
+	return err
+}
+
+// recovery is one attempt to reach a positive verdict with only the advised steps.
+type recovery struct {
+	*run
+	// takenAt has the time of each step that was taken.
+	takenAt map[string]time.Time
+}
+
+// recover returns when every verdict is positive and the oracle agrees. Without other advice, the
+// administrator runs the installer on all nodes, which the guides prescribe after every failure.
+func (r *run) recover() *Violation {
+	ctx, cancel := context.WithTimeout(r.t.Context(), recoveryTimeout+stepTimeout)
+	defer cancel()
+	attempt := recovery{r, map[string]time.Time{}}
+	for deadline := time.Now().Add(recoveryTimeout); time.Now().Before(deadline); {
+		isPositive := attempt.advance(ctx)
+		if isPositive {
+			clear(r.oracle.boots)
+		}
+		if violation := r.check(ctx, true); violation != nil {
+			return violation
+		}
+		if isPositive && r.last.findFailure(r.listEncryptedResources()) == nil {
+			r.sinceRecovery = nil
+			return nil
+		}
+	}
+	return violate(AdviceRecovers, fmt.Errorf("the verdicts are not positive after %s; the oracle found: %s", recoveryTimeout, r.last.summarize()))
+}
+
+// advance takes one step. It returns true instead if all verdicts are positive.
+func (r recovery) advance(ctx context.Context) (isPositive bool) {
+	if len(r.unfinishedInit) > 0 {
+		_ = r.runInit(ctx, r.unfinishedInit[0]) // The diagnosis finds the cause of another failure.
+	}
+	diagnosis := r.diagnose(ctx)
+	if r.followAdvice(ctx, diagnosis) {
+		return false
+	}
+	if !r.isInstalled(ctx) {
+		r.followAdvice(ctx, r.runOnHosts(ctx, Step{}, installCommand+" --wait"))
+		return false
+	}
+	if !errors.Is(r.finishMigration(ctx, Step{}), errImpossible) || r.syncPlan(ctx) != nil {
+		return false
+	}
+	next := r.waitForNextStep(ctx)
+	if next.WaitingFor != "Nothing" {
+		r.takeOnce("the plan's "+next.Action, next.Command+next.Node, func() error { return r.followPlan(ctx, next) })
+	}
+	return next.WaitingFor == "Nothing" && arePositive(diagnosis) && len(r.unfinishedInit) == 0
+}
+
+// followAdvice takes the first step that a failed command advises, and reports whether there was one.
+func (r recovery) followAdvice(ctx context.Context, answers []answer) bool {
+	for _, s := range skills {
+		for _, a := range answers {
+			match := s.advice.FindStringSubmatch(strings.Join(strings.Fields(a.output), " "))
+			if a.exitCode != 0 && match != nil && r.takeOnce(s.name, match[0], func() error { return s.perform(r.cluster, ctx, a.host, match) }) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// takeOnce takes a step unless the same one was taken recently, and reports whether it did.
+func (r recovery) takeOnce(name, detail string, perform func() error) bool {
+	if time.Since(r.takenAt[name+detail]) < repeatDelay || errors.Is(perform(), errImpossible) {
+		return false
+	}
+	r.transcript.Printf("followed the advice: %s (%s)", name, detail)
+	r.takenAt[name+detail] = time.Now()
+	increment(&r.coverage.Events, "advised: "+name, 1)
+	return true
+}
+
+// followPlan runs the command of a plan's next step.
+func (c *cluster) followPlan(ctx context.Context, next nextStep) error {
+	switch h := c.findHost(next.Node); {
+	case next.Command == "" || next.Action == "Investigate":
+		return errImpossible
+	case next.Action == "PlanRetirement":
+		command, _, _ := strings.Cut(next.Command, " > ")
+		return c.commitRetirement(ctx, command)
+	case next.Action == "ApplyRetirement" && h != nil:
+		return c.applyManifest(ctx, h, pick(c.manifests, 0))
+	case next.Action == "RestoreVersions" && h != nil:
+		return c.changeRegistry(ctx, h, *c.monitored.Load(), next.Command)
+	}
+	return c.administer(ctx, next.Command)
+}

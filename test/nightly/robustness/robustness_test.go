@@ -1,0 +1,103 @@
+// Package robustness_test runs new random histories, and those that once found a defect. See
+// docs/design/robustness.md.
+package robustness_test
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/baokms/baokms/internal/testutil/must"
+	"github.com/baokms/baokms/test/framework/robustness"
+	"github.com/baokms/baokms/test/framework/testenv"
+)
+
+var (
+	duration  = flag.Duration("duration", 30*time.Minute, "start further histories or attempts to shorten one until this time has passed")
+	firstSeed = flag.String("seed", "random", `seed of the first history, or "random"; later histories increment it`)
+	histories = flag.String("history", "testdata/*.yaml", "pattern of the history files to replay")
+	shorten   = flag.Bool("shorten", false, "shorten each replayed history that fails")
+)
+
+// minStepsPerHistory is far below the average. Fewer steps mean that most of them have become impossible.
+const minStepsPerHistory = 5
+
+func TestMain(m *testing.M) { testenv.Main(m, 1) }
+
+func TestSavedHistoriesAsRoot(t *testing.T) {
+	files, err := filepath.Glob(*histories)
+	if err != nil || len(files) == 0 {
+		t.Fatalf("no history matches %s", *histories)
+	}
+	for _, file := range files {
+		history, err := robustness.ReadHistory(file)
+		must.Succeed(t, err)
+		name := strings.TrimSuffix(filepath.Base(file), ".yaml")
+		outcome := run(t, name, history)
+		if outcome.Violation == nil {
+			continue
+		}
+		t.Errorf("%s: %v", file, outcome.Violation)
+		if *shorten {
+			shortenHistory(t, name, history, outcome)
+		}
+	}
+}
+
+func TestRandomHistoriesAsRoot(t *testing.T) {
+	seed := uint64(rand.Uint32())
+	if *firstSeed != "random" {
+		var err error
+		if seed, err = strconv.ParseUint(*firstSeed, 10, 64); err != nil {
+			t.Fatalf(`-seed must be a number or "random": %v`, err)
+		}
+	}
+	var total robustness.Coverage
+	for start := time.Now(); !t.Failed() && (total.Histories == 0 || time.Since(start) < *duration); seed++ {
+		outcome := run(t, fmt.Sprint("seed-", seed), robustness.Generate(seed))
+		if outcome.Coverage.Histories == 0 { // A prerequisite is missing, or a machine has failed.
+			return
+		}
+		if total.Add(outcome.Coverage); outcome.Violation != nil {
+			t.Errorf("%v\nto replay and shorten the history, run: make robustness SHORTEN=true HISTORY=%s/history.yaml", outcome.Violation, outcome.Dir)
+		}
+	}
+	t.Log(&total)
+	if !t.Failed() && total.Steps < minStepsPerHistory*total.Histories {
+		t.Error("too few steps were possible")
+	}
+}
+
+// run uses a subtest, which removes the cluster when it ends.
+func run(t *testing.T, name string, history robustness.History) (outcome robustness.Outcome) {
+	t.Helper()
+	t.Run(name, func(t *testing.T) { outcome = robustness.Run(t, history) })
+	return outcome
+}
+
+// shortenHistory saves the shortest history that violates the same property as shortened.yaml.
+func shortenHistory(t *testing.T, name string, history robustness.History, first robustness.Outcome) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), *duration)
+	defer cancel()
+	history.Steps = history.Steps[:min(first.Violation.Steps, len(history.Steps))]
+	attempts := 0
+	shortest, err := robustness.Shorten(history, func(candidate robustness.History) (bool, error) {
+		attempts++
+		violation := run(t, fmt.Sprint(name, "-attempt-", attempts), candidate).Violation
+		return violation != nil && violation.Property == first.Violation.Property, ctx.Err()
+	})
+	if err != nil {
+		t.Logf("the history may become shorter with more than %s", *duration)
+	}
+	file := filepath.Join(first.Dir, "shortened.yaml")
+	must.Succeed(t, os.WriteFile(file, shortest.Marshal(), 0o644))
+	t.Logf("%s:\n%s", file, shortest.Marshal())
+}
