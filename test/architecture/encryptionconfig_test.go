@@ -75,6 +75,8 @@ func findEncryptionConfigParsers(t *testing.T, root fs.FS) (findings []string) {
 			return err
 		case entry.IsDir() && name != "." && (name == "bin" || strings.HasPrefix(entry.Name(), ".") || isTestCode(module+name)):
 			return fs.SkipDir
+		case name == "hack/servers/kubernetes": // This module builds the API server itself.
+			return fs.SkipDir
 		case path.Ext(name) != ".go" || strings.HasSuffix(name, "_test.go"):
 			return nil
 		}
