@@ -1,4 +1,10 @@
 apiVersion: kubeadm.k8s.io/v1beta4
+kind: InitConfiguration
+# kubeadm makes its first API call before it waits for the control plane. The default of one minute is
+# too short for the start of an API server while other test nodes boot.
+timeouts: {kubernetesAPICall: 4m}
+---
+apiVersion: kubeadm.k8s.io/v1beta4
 kind: ClusterConfiguration
 kubernetesVersion: v1.37.1
 encryptionAlgorithm: ECDSA-P256 # faster to generate than RSA
