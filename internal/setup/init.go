@@ -152,11 +152,15 @@ func (r *run) finish(ctx context.Context, pin identity.Pin) (err error) {
 	if err := r.saveFiles(ctx, func(file) bool { return true }); err != nil {
 		return err
 	}
-	if r.isNew || r.dir.has(intentFile) || previous != pin {
-		r.report.Next = []output.Step{r.snapshotStep()}
+	hasNewKey := r.isNew || r.dir.has(intentFile) || previous != pin
+	if hasNewKey {
+		r.report.Next = []output.Step{r.snapshotStep("Earlier backups may not contain the key, and the cluster's data cannot be decrypted without it")}
 	}
 	r.reportReplacedKeys()
 	r.report.Next = slices.Concat(r.report.Next, r.describeEncryptionChange(r.dir), r.nextSteps(r.dir, bundles))
+	if !hasNewKey && len(r.report.OpenBao.Changes) > 0 {
+		r.report.Next = append(r.report.Next, r.snapshotStep("Restoring an earlier backup would undo these changes to who can log in"))
+	}
 	if err := r.dir.removeNodes(r.Remove); err != nil {
 		return err
 	}

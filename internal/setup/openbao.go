@@ -226,15 +226,14 @@ func (r *run) SaveSecretID(node, secretID string) error {
 	return r.dir.writeFile(f)
 }
 
-// snapshotStep returns the step that must precede the first write with a new key.
-func (r *run) snapshotStep() output.Step {
+// snapshotStep returns the step that backs up OpenBao. reason is a sentence without its period.
+func (r *run) snapshotStep(reason string) output.Step {
 	connection := "-address=" + shellQuote(cmp.Or(r.report.OpenBao.Address, r.addresses()[0])) + " -ca-cert=" + shellQuote(r.dir.join(caFile))
 	if r.TLSServerName != "" {
 		connection += " -tls-server-name=" + shellQuote(r.TLSServerName)
 	}
 	return output.Step{
-		Text: "Take a snapshot of OpenBao now, or have its administrators take one, and store it away from OpenBao. " +
-			"Earlier backups may not contain the key, and the cluster's data cannot be decrypted without it",
+		Text:     "Take a snapshot of OpenBao now, or have its administrators take one, and store it away from OpenBao. " + reason,
 		Commands: []string{fmt.Sprintf("%s operator raft snapshot save %s %s", r.cli, connection, shellQuote("openbao-"+r.instanceName()+".snap"))},
 	}
 }

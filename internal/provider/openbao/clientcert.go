@@ -132,10 +132,6 @@ func (o *certificateOffer) diagnoseLoginFailure(f *fault.Error) (detail, nextSte
 	case rejected && !o.requested.Load():
 		return "OpenBao's listener did not request a client certificate",
 			"set tls_disable_client_certs to false on the listener, and make sure that no proxy terminates TLS"
-	case rejected:
-		return "OpenBao rejected the client certificate or the role",
-			"check auth.cert.mountPath, and that the role in auth.cert.name exists, " +
-				"trusts the CA of auth.cert.certificateFile and allows the certificate's names"
 	case f.Cause == fault.ConnectionFailed && o.requested.Load():
 		return "the connection was lost after the client certificate was presented", "see OpenBao's log, " +
 			"and check that its listener trusts the CA of auth.cert.certificateFile"

@@ -125,9 +125,9 @@ var loginHintsByOperation = map[Operation]loginHints{
 			"match the JWT's signing key and iss claim; see OpenBao's log for details",
 	},
 	CertLogin: {
-		"auth.cert.mountPath", "certificate", "the login",
-		"use bao read to check that the role in auth.cert.name exists, trusts the CA of this node's " +
-			"certificate and allows its names; see OpenBao's log for details",
+		"auth.cert.mountPath", "certificate", "the client certificate or the role",
+		"check that the role in auth.cert.name exists, trusts the CA of auth.cert.certificateFile and allows the certificate's names; " +
+			"if a restore of OpenBao has reverted the role, run 'kubectl baokms init' with this node in --nodes",
 	},
 	AppRoleLogin: {
 		"auth.approle.mountPath", "AppRole", "the role ID or the secret ID",

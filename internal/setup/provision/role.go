@@ -153,7 +153,13 @@ func (s *Spec) newForeignRoleError(text string) *problem.Error {
 }
 
 func (s *Spec) newForeignCAError() *problem.Error {
-	return s.newForeignRoleError("trusts only another directory's client CA")
+	err := s.newForeignRoleError("trusts only another directory's client CA")
+	if !s.Config.Pin().IsZero() {
+		// init cannot tell this case from a directory whose CA was removed on purpose.
+		err.NextStep = "if OpenBao was restored from before a change of the CA, replace the client CA again, " +
+			"as described in docs/install/maintain.md#restore-openbao; " + err.NextStep
+	}
+	return err
 }
 
 func (s *Spec) newSubjectError(subject string) *problem.Error {

@@ -182,3 +182,34 @@ func TestInitRejectsMountOfAnotherType(t *testing.T) {
 	c.write("sys/mounts/"+c.options.TransitMount, map[string]any{"type": "kv"})
 	c.assertRefused(provision.CodeMountType)
 }
+
+func TestInitRepairsRoleAfterRestore(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, config.MethodCert)
+	c.mustInit(addNodes("cp-1"))
+	exposed, role := c.unpack("cp-1"), c.read(c.rolePath())
+	replaceCA := func() {
+		saved := c.saveFile("cp-1.tar")
+		must.Succeed(t, os.RemoveAll(c.path("private")))
+		c.mustInit(recoverFrom(saved))
+		c.mustInit(remove(provision.OtherCAs))
+	}
+	replaceCA()
+	next := c.mustInit(addNodes("cp-2")).Next
+	if last := next[len(next)-1]; !strings.Contains(last.Text, "snapshot") {
+		t.Errorf("the last step after a change to the role is %q, want a snapshot", last.Text)
+	}
+
+	c.write(c.rolePath(), map[string]any{"certificate": role["certificate"], "allowed_common_names": role["allowed_common_names"]})
+	if c.canLogIn(c.unpack("cp-1"), loopback) {
+		t.Fatal("the earlier role admits the new CA")
+	}
+	if message := c.assertRefused(provision.CodeForeignRole, addNodes("cp-1")); !strings.Contains(message, "replace the client CA again") {
+		t.Fatalf("the error has no remedy for a restore: %s", message)
+	}
+	replaceCA()
+	c.mustInit(addNodes("cp-2"))
+	if !c.canLogIn(c.unpack("cp-1"), loopback) || !c.canLogIn(c.unpack("cp-2"), loopback) || c.canLogIn(exposed, loopback) {
+		t.Error("the role must admit both nodes, and only with the newest CA")
+	}
+}
