@@ -54,8 +54,9 @@ var actions = map[string]action{
 
 	"back-up-etcd":    {perform: (*cluster).backUpEtcd},
 	"restore-etcd":    {perform: (*cluster).restoreEtcd, usesChoice: true},
-	"restore-openbao": {perform: (*cluster).restoreOpenBao, usesChoice: true},
+	"restore-openbao": {perform: (*cluster).restoreOpenBao},
 
+	"restore-old-openbao": {perform: (*cluster).restoreOldOpenBao, usesChoice: true},
 	"re-create-key":       {perform: (*cluster).recreateKey},
 	"lose-directory":      {perform: (*cluster).loseDirectory, usesNode: true, usesChoice: true},
 	"reset-provider":      {perform: (*cluster).resetProvider, usesNode: true},

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 )
@@ -32,7 +33,18 @@ type skill struct {
 var skills = []skill{
 	{"restore OpenBao", regexp.MustCompile(`(?i)restore (the (original )?(Transit )?key|an? [^.;]*snapshot|OpenBao from)`),
 		func(c *cluster, ctx context.Context, _ *host, _ []string) error { return c.rescueOpenBao(ctx) }},
-	{"run init", regexp.MustCompile(`(?i)run '?(kubectl baokms )?init\b`),
+	{"replace the CA", regexp.MustCompile(`replace the client CA again`),
+		func(c *cluster, ctx context.Context, _ *host, _ []string) error {
+			return c.runInitFirst(ctx, c.discardCA())
+		}},
+	{"correct init.yaml", regexp.MustCompile(`init.yaml lists (cp-\d+), which the role`),
+		func(c *cluster, ctx context.Context, _ *host, match []string) error {
+			if c.findHost(match[1]) == nil {
+				return c.runInitFirst(ctx, "--remove "+match[1])
+			}
+			return c.runInitFirst(ctx, "--nodes "+c.listHostNames())
+		}},
+	{"run init", regexp.MustCompile(`run 'kubectl baokms init' with this node in --nodes`),
 		func(c *cluster, ctx context.Context, _ *host, _ []string) error {
 			return c.runInit(ctx, "--nodes "+c.listHostNames())
 		}},
@@ -41,7 +53,7 @@ var skills = []skill{
 			return c.configureKey(ctx, "min_decryption_version=%s", match[1])
 		}},
 	{"restore versions", regexp.MustCompile(`(runuser -u \S+ -- )?bao-kms-provider restore-versions --versions \d+(,\d+)*`), (*cluster).restoreVersions},
-	{"start a provider", regexp.MustCompile(`'(systemctl enable --now bao-kms-provider\S*)' on every node`), (*cluster).startProvider},
+	{"start a provider", regexp.MustCompile(`'(systemctl enable --now bao-kms-provider-?(\d*))' on every node`), (*cluster).startProvider},
 	{"delete a Node", regexp.MustCompile(`kubectl delete node (cp-\d+)`),
 		func(c *cluster, ctx context.Context, _ *host, match []string) error {
 			if c.findHost(match[1]) != nil {
@@ -83,12 +95,35 @@ func (c *cluster) restoreVersions(ctx context.Context, _ *host, match []string) 
 	return err
 }
 
-// startProvider starts an earlier provider on every host.
+// startProvider starts an earlier provider on every host. It first installs the provider on those that
+// joined after the migration, as in "Restore an older backup" of docs/migrate-key.md.
 func (c *cluster) startProvider(ctx context.Context, _ *host, match []string) (err error) {
+	earlier := instance(1)
+	if match[2] != "" {
+		number, _ := strconv.Atoi(match[2]) // The pattern matches only digits.
+		earlier = instance(number)
+	}
 	for _, h := range c.hosts {
+		if h.readFile("/etc/openbao-kms"+earlier.suffix()+"/config.yaml") == nil {
+			err = errors.Join(err, c.installProviderFiles(ctx, h, earlier))
+		}
 		err = errors.Join(err, h.run(ctx, nil, match[1]).check())
 	}
 	return err
+}
+
+func (c *cluster) installProviderFiles(ctx context.Context, h *host, i instance) error {
+	if err := c.administer(ctx, i.initCommand()+" --nodes "+h.name); err != nil {
+		return err
+	}
+	return h.run(ctx, c.readBundle(i, h), fmt.Sprintf(`cd $(mktemp -d); tar -x
+		install -D -m 0644 sysusers.conf /etc/sysusers.d/openbao-kms%[1]s.conf
+		install -D -m 0644 tmpfiles.conf /etc/tmpfiles.d/openbao-kms%[1]s.conf
+		systemd-sysusers /etc/sysusers.d/openbao-kms%[1]s.conf
+		systemd-tmpfiles --create /etc/tmpfiles.d/openbao-kms%[1]s.conf
+		install -m 0640 -g openbao-kms config.yaml ca.pem client.pem client-key.pem /etc/openbao-kms%[1]s
+		install -m 0644 bao-kms-provider%[1]s.service /etc/systemd/system
+		systemctl daemon-reload`, i.suffix())).check()
 }
 
 // recovery is one attempt to reach a positive verdict with only the advised steps.
@@ -122,10 +157,7 @@ func (r *run) recover() *Violation {
 
 // advance takes one step. It returns true instead if all verdicts are positive.
 func (r recovery) advance(ctx context.Context) (isPositive bool) {
-	if len(r.unfinishedInit) > 0 {
-		_ = r.runInit(ctx, r.unfinishedInit[0]) // The diagnosis finds the cause of another failure.
-	}
-	diagnosis := r.diagnose(ctx)
+	diagnosis := append([]answer{{result: r.finishInit(ctx)}}, r.diagnose(ctx)...)
 	if r.followAdvice(ctx, diagnosis) {
 		return false
 	}
@@ -140,7 +172,7 @@ func (r recovery) advance(ctx context.Context) (isPositive bool) {
 	if next.WaitingFor != "Nothing" {
 		r.takeOnce("the plan's "+next.Action, next.Command+next.Node, func() error { return r.followPlan(ctx, next) })
 	}
-	return next.WaitingFor == "Nothing" && arePositive(diagnosis) && len(r.unfinishedInit) == 0
+	return next.WaitingFor == "Nothing" && arePositive(diagnosis)
 }
 
 // followAdvice takes the first step that a failed command advises, and reports whether there was one.

@@ -83,7 +83,7 @@ func (c *cluster) restoreEtcd(ctx context.Context, s Step) error {
 			rm -r %[1]s
 			etcdutl snapshot restore %[2]s --data-dir %[1]s --bump-revision %[3]d000000000 --mark-compacted
 			systemctl start etcd
-			systemctl try-restart manager 'kube-controller-manager*'`, etcdDataDir, backup.file, c.backups.restores))
+			systemctl restart manager kube-controller-manager`, etcdDataDir, backup.file, c.backups.restores))
 		c.transcript.Printf("restored %s", backup.file)
 		c.waitForServers()
 		c.writer.ledger = backup.ledger.clone()
@@ -122,16 +122,23 @@ func (c *cluster) loadOpenBao(ctx context.Context, file string) {
 	c.waitForDetection(ctx)
 }
 
-// restoreOpenBao restores an outdated backup if there is one, which loses key versions.
-func (c *cluster) restoreOpenBao(ctx context.Context, s Step) error {
+// restoreOpenBao restores the newest backup. It has every key version, but can have outdated roles and minimums.
+func (c *cluster) restoreOpenBao(ctx context.Context, _ Step) error {
 	if c.backups.hasLostVersions() {
 		return errImpossible
 	}
-	files, rescue := c.backups.openBao, c.saveOpenBao()
-	if len(files) > 1 {
-		files, c.backups.rescue = files[:len(files)-1], rescue
+	c.loadOpenBao(ctx, pick(c.backups.openBao, 0))
+	return nil
+}
+
+// restoreOldOpenBao restores an earlier backup, which lacks a key version or a whole key.
+func (c *cluster) restoreOldOpenBao(ctx context.Context, s Step) error {
+	earlier := c.backups.openBao[:len(c.backups.openBao)-1]
+	if c.backups.hasLostVersions() || len(earlier) == 0 {
+		return errImpossible
 	}
-	c.loadOpenBao(ctx, pick(files, s.Choice))
+	c.backups.rescue = c.saveOpenBao()
+	c.loadOpenBao(ctx, pick(earlier, s.Choice))
 	return nil
 }
 

@@ -242,10 +242,9 @@ func (c *cluster) startControllers() {
 	w.writeFile("/run/manager.conf", kubeconfig)
 	must.Succeed(c.t, w.startService(ctx, "manager", strings.Fields(
 		"bao-kms-manager run --kubeconfig=/run/manager.conf --leader-elect=false --metrics-bind-address=0 --any-settle-time")))
-	if c.automaticRewrite {
-		must.Succeed(c.t, w.startService(ctx, "kube-controller-manager", strings.Fields("/opt/servers/kube-controller-manager --kubeconfig="+
-			adminConfPath+" --leader-elect=false --secure-port=0 --controllers=garbage-collector-controller,storage-version-migrator-controller")))
-	}
+	// The garbage collector deletes the report of a removed Node.
+	must.Succeed(c.t, w.startService(ctx, "kube-controller-manager", strings.Fields("/opt/servers/kube-controller-manager --kubeconfig="+
+		adminConfPath+" --leader-elect=false --secure-port=0 --controllers=garbage-collector-controller,storage-version-migrator-controller")))
 	c.manifests = []string{c.renderPlan()}
 	poll.Until(c.t, "the plan to be created", func() bool { return c.syncPlan(ctx) == nil })
 }

@@ -6,24 +6,24 @@ import (
 )
 
 const (
-	// episodes is the number of procedures and accidents after the installation.
-	episodes = 6
-	// The probabilities are per step, or per episode.
-	slipProbability      = 0.15
-	faultProbability     = 0.2
-	overlapProbability   = 0.3
-	recoveryProbability  = 0.7
-	exclusionProbability = 0.3
-	maxChoice            = 12
-	maxAfterMillis       = 4000
+	// rounds is the number of procedures after the installation. An accident follows or interrupts most of them.
+	rounds = 3
+	// The probabilities are per step, per round or per history.
+	slipProbability             = 0.15
+	faultProbability            = 0.2
+	accidentProbability         = 0.9
+	overlapProbability          = 0.3
+	recoveryProbability         = 0.7
+	automaticRewriteProbability = 0.3
+	maxChoice                   = 12
+	maxAfterMillis              = 4000
 )
 
 // episode is a sequence of actions that belong together.
 type episode struct {
+	// weight is relative to the other procedures or accidents. For a reaction, it is a percentage.
 	weight int
 	steps  []Step
-	// isAccident means that the administrator reacts with other actions before following any advice.
-	isAccident bool
 }
 
 func sequence(names ...string) (steps []Step) {
@@ -50,84 +50,92 @@ var (
 	installations = [][]Step{sequence("install-all"), slices.Concat(onEachNode("install")[:3], sequence("install-all"))}
 )
 
-// catalog lists the documented procedures, followed by the accidents.
-var catalog = []episode{
-	{weight: 6, steps: rotation},
-	{weight: 3, steps: retirement},
-	{weight: 2, steps: slices.Concat(retirement, sequence("trim"))},
-	{weight: 2, steps: sequence("add-resource", "install-all")},
-	{weight: 2, steps: sequence("replace-ca", "install-all", "remove-old-ca")},
-	{weight: 2, steps: sequence("migrate-key", "install-all", "finish-migration")},
-	{weight: 2, steps: admission},
-	{weight: 1, steps: removal},
-	{weight: 2, steps: slices.Concat(removal, admission)},
-	{weight: 2, steps: sequence("back-up-etcd")},
-
-	{weight: 5, steps: sequence("restore-etcd"), isAccident: true},
-	{weight: 5, steps: sequence("restore-openbao"), isAccident: true},
-	{weight: 4, steps: sequence("re-create-key"), isAccident: true},
-	{weight: 3, steps: sequence("lose-directory"), isAccident: true},
-	{weight: 3, steps: sequence("drop-flags"), isAccident: true},
-	{weight: 1, steps: sequence("lower-minimums"), isAccident: true},
-	{weight: 1, steps: sequence("raise-minimum-early"), isAccident: true},
-	{weight: 1, steps: sequence("retire-without-scan"), isAccident: true},
+// procedures lists what the guides describe.
+var procedures = []episode{
+	{2, rotation},
+	{2, retirement},
+	{2, slices.Concat(retirement, sequence("trim"))},
+	{3, sequence("add-resource", "install-all")},
+	{3, sequence("replace-ca", "install-all", "remove-old-ca")},
+	{3, sequence("migrate-key", "install-all", "finish-migration")},
+	{2, admission},
+	{1, removal},
+	{2, slices.Concat(removal, admission)},
+	{3, sequence("back-up-etcd")},
 }
 
-// reactions are what an administrator tries when something looks wrong.
+// accidents lists what goes wrong, after any steps without which it would have no effect.
+var accidents = []episode{
+	{6, sequence("restore-etcd")},
+	{2, sequence("restore-openbao")},
+	{5, slices.Concat(rotation, sequence("restore-old-openbao"))},
+	{5, sequence("re-create-key")},
+	{3, sequence("lose-directory")},
+	{3, sequence("drop-flags")},
+	{1, slices.Concat(retirement, sequence("lower-minimums"))},
+	{1, slices.Concat(rotation, sequence("raise-minimum-early"))},
+	{1, slices.Concat(rotation, sequence("raise-encryption-minimum", "retire-without-scan"))},
+}
+
+// reactions lists what an administrator tries when something looks wrong, before following any advice.
 var reactions = []episode{
-	{weight: 4, steps: sequence("install")},
-	{weight: 4, steps: sequence("rewrite")},
-	{weight: 3, steps: sequence("reset-provider")},
-	{weight: 2, steps: sequence("restart-api-server")},
-	{weight: 1, steps: sequence("install-all")},
-	{weight: 1, steps: sequence("rotate")},
-	{weight: 1, steps: sequence("raise-decryption-minimum")},
-	{weight: 1, steps: admission},
+	{50, sequence("install")},
+	{70, sequence("rewrite")},
+	{60, sequence("reset-provider")},
+	{30, sequence("restart-api-server")},
+	{10, sequence("install-all")},
+	{10, sequence("rotate")},
+	{10, sequence("raise-decryption-minimum")},
+	{10, admission},
 }
 
 // Generate returns the history of a seed. The same seed gives another history after a change to the weights.
 func Generate(seed uint64) History {
 	g := generator{rand.New(rand.NewPCG(seed, 0))}
-	// Omitting some episodes makes the combinations of the others more likely.
-	available := slices.DeleteFunc(slices.Clone(catalog), func(episode) bool { return g.happens(exclusionProbability) })
 	steps := g.vary(pick(installations, g.IntN(len(installations))))
-	for range episodes {
-		e := g.choose(available)
-		added := g.vary(e.steps)
-		if !e.isAccident {
-			steps = g.add(steps, added)
+	chosenAccidents := g.choose(accidents, rounds)
+	for i, procedure := range g.choose(procedures, rounds) {
+		steps = append(steps, g.vary(procedure.steps)...)
+		if !g.happens(accidentProbability) {
 			continue
 		}
-		for range 1 + g.IntN(3) {
-			added = append(added, g.vary(g.choose(reactions).steps)...)
+		position := len(steps)
+		if g.happens(overlapProbability) {
+			position -= 1 + g.IntN(len(procedure.steps))
 		}
-		if g.happens(recoveryProbability) {
-			added = append(added, Step{Action: recoverAction})
-		}
-		steps = g.add(steps, added)
+		steps = slices.Insert(steps, position, slices.Concat(g.vary(chosenAccidents[i].steps), g.react())...)
 	}
-	return History{AutomaticRewrite: g.happens(0.5), Steps: steps}
+	return History{AutomaticRewrite: g.happens(automaticRewriteProbability), Steps: steps}
 }
 
 type generator struct{ *rand.Rand }
 
 func (g generator) happens(probability float64) bool { return g.Float64() < probability }
 
-func (g generator) choose(episodes []episode) episode {
-	var weighted []episode
-	for _, e := range episodes {
-		weighted = append(weighted, slices.Repeat([]episode{e}, e.weight)...)
+// choose draws different episodes by weight. A history takes minutes, so it repeats none.
+func (g generator) choose(episodes []episode, count int) (chosen []episode) {
+	var lots []int
+	for i, e := range episodes {
+		lots = append(lots, slices.Repeat([]int{i}, e.weight)...)
 	}
-	return weighted[g.IntN(len(weighted))]
+	for range count {
+		drawn := lots[g.IntN(len(lots))]
+		chosen, lots = append(chosen, episodes[drawn]), slices.DeleteFunc(lots, func(i int) bool { return i == drawn })
+	}
+	return chosen
 }
 
-// add appends an episode, or sometimes inserts it before the last few steps of the previous one.
-func (g generator) add(steps, added []Step) []Step {
-	position := len(steps)
-	if g.happens(overlapProbability) {
-		position = max(position-1-g.IntN(6), 1)
+// react returns some reactions in a random order, and usually a recovery.
+func (g generator) react() (steps []Step) {
+	for _, i := range g.Perm(len(reactions)) {
+		if g.IntN(100) < reactions[i].weight {
+			steps = append(steps, g.vary(reactions[i].steps)...)
+		}
 	}
-	return slices.Insert(steps, position, added...)
+	if g.happens(recoveryProbability) {
+		steps = append(steps, Step{Action: recoverAction})
+	}
+	return steps
 }
 
 // vary makes the random choices of each step.

@@ -58,18 +58,34 @@ func (c *cluster) runInit(ctx context.Context, flags string) error {
 	if !slices.Contains(c.unfinishedInit, flags) {
 		c.unfinishedInit = append(c.unfinishedInit, flags)
 	}
+	return c.finishInit(ctx).check()
+}
+
+// runInitFirst is like runInit, for flags that remove the cause of the earlier failures.
+func (c *cluster) runInitFirst(ctx context.Context, flags string) error {
+	c.unfinishedInit = slices.Insert(c.unfinishedInit, 0, flags)
+	return c.finishInit(ctx).check()
+}
+
+// finishInit performs the unfinished runs of init, and returns the result of the last one that it has started.
+func (c *cluster) finishInit(ctx context.Context) (last result) {
 	for ; len(c.unfinishedInit) > 0; c.unfinishedInit = c.unfinishedInit[1:] {
-		if err := c.administer(ctx, c.current.initCommand()+" "+c.unfinishedInit[0]); err != nil {
-			return err
+		if last = c.workstation.run(ctx, nil, c.current.initCommand()+" "+c.unfinishedInit[0]); last.exitCode != 0 {
+			return last
+		}
+		for _, h := range c.hosts {
+			bundle := c.readBundle(c.current, h)
+			if bundle != nil && (len(h.bundles) == 0 || !bytes.Equal(bundle, pick(h.bundles, 0))) {
+				h.bundles = append(h.bundles, bundle)
+			}
 		}
 	}
-	for _, h := range c.hosts {
-		bundle := c.workstation.readFile(node.InstallDir + "/" + c.current.name() + "/" + h.name + ".tar")
-		if bundle != nil && (len(h.bundles) == 0 || !bytes.Equal(bundle, pick(h.bundles, 0))) {
-			h.bundles = append(h.bundles, bundle)
-		}
-	}
-	return nil
+	return last
+}
+
+// readBundle returns nil if init has written no bundle for the host.
+func (c *cluster) readBundle(i instance, h *host) []byte {
+	return c.workstation.readFile(node.InstallDir + "/" + i.name() + "/" + h.name + ".tar")
 }
 
 // listEncryptedResources returns the client's resources that the newest bundles encrypt.
@@ -148,8 +164,14 @@ func (c *cluster) replaceCA(ctx context.Context, _ Step) error {
 	if len(c.unfinishedInit) > 0 {
 		return errImpossible
 	}
-	c.workstation.mustRun(fmt.Sprintf("cp %[1]s/%[2]s.tar saved.tar; rm -r %[1]s/private/{client-ca-key.pem,nodes}", c.current.name(), c.hosts[0].name))
-	return c.runInit(ctx, "--recover-from saved.tar")
+	return c.runInit(ctx, c.discardCA())
+}
+
+// discardCA deletes the client CA's key, and returns the flags with which init then adds another CA.
+func (c *cluster) discardCA() (flags string) {
+	c.t.Helper()
+	c.workstation.mustRun(fmt.Sprintf("cp %[1]s/%[2]s.tar saved.tar; rm -rf %[1]s/private/{client-ca-key.pem,nodes}", c.current.name(), c.hosts[0].name))
+	return "--recover-from saved.tar"
 }
 
 func (c *cluster) removeOldCA(ctx context.Context, _ Step) error {

@@ -48,9 +48,11 @@ func Run(t *testing.T, h History) (outcome Outcome) {
 	must.Succeed(t, os.WriteFile(filepath.Join(outcome.Dir, "history.yaml"), h.Marshal(), 0o644))
 	transcript, err := os.Create(filepath.Join(outcome.Dir, "transcript.log"))
 	must.Succeed(t, err)
+	// After a panic, the test has not failed yet, and there is no violation.
+	hasPassed := func() bool { return outcome.Coverage.Histories > 0 && outcome.Violation == nil && !t.Failed() }
 	t.Cleanup(func() {
 		must.Succeed(t, transcript.Close())
-		if outcome.Violation == nil && !t.Failed() {
+		if hasPassed() {
 			must.Succeed(t, os.RemoveAll(outcome.Dir))
 		}
 	})
@@ -58,7 +60,7 @@ func Run(t *testing.T, h History) (outcome Outcome) {
 
 	r := &run{cluster: startCluster(t, newTranscript(transcript), h.AutomaticRewrite), coverage: Coverage{Histories: 1}}
 	defer func() {
-		if outcome.Violation == nil && !t.Failed() {
+		if hasPassed() {
 			return
 		}
 		for _, m := range r.machines {
