@@ -4,8 +4,6 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -13,7 +11,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes"
 
-	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/test/framework/node"
 )
 
@@ -210,13 +207,12 @@ func (c *cluster) admitNode(ctx context.Context, _ Step) error {
 		return errImpossible
 	}
 	h := c.bootHost(len(c.machines) - 1) // The workstation and the oracle have no number.
-	// After a key migration, the installer requires what the provider's package sets up.
-	for _, dir := range []string{"sysusers.d", "tmpfiles.d"} {
-		content, err := os.ReadFile(filepath.Join(h.BinDir, "..", "deploy", dir, "openbao-kms.conf"))
-		must.Succeed(c.t, err)
-		h.writeFile("/usr/lib/"+dir+"/openbao-kms.conf", content)
+	if c.current > 1 {                   // The bundle of a key migration needs the directories of the first provider.
+		for _, path := range []string{"/etc/sysusers.d/openbao-kms.conf", "/etc/tmpfiles.d/openbao-kms.conf"} {
+			h.writeFile(path, c.hosts[0].readFile(path))
+		}
+		h.mustRun("systemd-sysusers openbao-kms.conf; systemd-tmpfiles --create openbao-kms.conf")
 	}
-	h.mustRun("systemd-sysusers openbao-kms.conf; systemd-tmpfiles --create openbao-kms.conf")
 	return c.runInit(ctx, "--nodes "+h.name)
 }
 

@@ -9,6 +9,7 @@ import (
 	"log"
 	"net"
 	"os"
+	"path/filepath"
 	"runtime"
 	"strings"
 	"syscall"
@@ -89,7 +90,7 @@ func (m *machine) mustRun(script string) string {
 
 func (m *machine) writeFile(path string, content []byte) {
 	m.t.Helper()
-	must.Succeed(m.t, os.WriteFile(m.Path(path), content, 0o644))
+	must.Succeed(m.t, errors.Join(os.MkdirAll(filepath.Dir(m.Path(path)), 0o755), os.WriteFile(m.Path(path), content, 0o644)))
 }
 
 // readFile returns nil if the file cannot be read.
