@@ -159,7 +159,7 @@ func (r *run) finish(ctx context.Context, pin identity.Pin) (err error) {
 	r.reportReplacedKeys()
 	r.report.Next = slices.Concat(r.report.Next, r.describeEncryptionChange(r.dir), r.nextSteps(r.dir, bundles))
 	if !hasNewKey && len(r.report.OpenBao.Changes) > 0 {
-		r.report.Next = append(r.report.Next, r.snapshotStep("Restoring an earlier backup would undo these changes to who can log in"))
+		r.report.Next = append(r.report.Next, r.snapshotStep("Restoring an earlier backup would undo the changes that init has made in OpenBao"))
 	}
 	if err := r.dir.removeNodes(r.Remove); err != nil {
 		return err

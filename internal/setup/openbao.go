@@ -232,8 +232,11 @@ func (r *run) snapshotStep(reason string) output.Step {
 	if r.TLSServerName != "" {
 		connection += " -tls-server-name=" + shellQuote(r.TLSServerName)
 	}
+	// The command overwrites its file, and an earlier snapshot can be the only copy of a key version. The
+	// shell inserts the time, so that the command is also safe to repeat.
+	file := shellQuote("openbao-"+r.instanceName()) + "-$(date +%FT%H%M%S).snap"
 	return output.Step{
 		Text:     "Take a snapshot of OpenBao now, or have its administrators take one, and store it away from OpenBao. " + reason,
-		Commands: []string{fmt.Sprintf("%s operator raft snapshot save %s %s", r.cli, connection, shellQuote("openbao-"+r.instanceName()+".snap"))},
+		Commands: []string{fmt.Sprintf("%s operator raft snapshot save %s %s", r.cli, connection, file)},
 	}
 }

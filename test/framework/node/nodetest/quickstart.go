@@ -66,7 +66,7 @@ func (c *cluster) followQuickStart() {
 	}
 	runCommands(c.readGuide(quickStart, "verify-checksums", "extract", "init", "snapshot", "copy-binaries"))
 	// Raft encrypts only the values, so the snapshot shows the storage path of the new key.
-	c.run("tar -xzOf openbao.snap state.bin | grep -ac /policy/workload-a")
+	c.run("tar -xzOf openbao-*.snap state.bin | grep -ac /policy/workload-a")
 	count++
 	c.runOnAllHosts(c.readGuide(quickStart, "install"), installationIsComplete)
 	if count > maxCommands {
