@@ -105,7 +105,7 @@ groups:
             The node reporter is not running, cannot write its report or cannot reach the provider's report socket.
             Plans that include this node cannot converge. Run `kubectl get knr {{ $labels.report }} -o yaml`. If the
             ProviderReachable condition is False, its message gives the cause; otherwise, check the node's reporter pod.
-            If the node was removed, delete its KMSNodeReport.
+            If the node or the provider was removed, delete the KMSNodeReport.
           runbook_url: https://github.com/baokms/baokms/blob/main/docs/runbooks/OpenBaoKMSNodeReportStale.md
 
       # A new plan can list a node before its reporter starts, so allow 15m. The join includes the

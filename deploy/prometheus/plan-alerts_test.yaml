@@ -115,7 +115,7 @@ tests:
                 The node reporter is not running, cannot write its report or cannot reach the provider's report socket.
                 Plans that include this node cannot converge. Run `kubectl get knr x.cp-1 -o yaml`. If the
                 ProviderReachable condition is False, its message gives the cause; otherwise, check the node's reporter
-                pod. If the node was removed, delete its KMSNodeReport.
+                pod. If the node or the provider was removed, delete the KMSNodeReport.
               runbook_url: https://github.com/baokms/baokms/blob/main/docs/runbooks/OpenBaoKMSNodeReportStale.md
 
   - name: two control planes with identical node names in one management cluster

@@ -198,7 +198,14 @@ func (c *cluster) finishMigration(ctx context.Context, _ Step) error {
 	}
 	c.monitored.Store(new(c.current))
 	c.manifests = append(c.manifests, c.renderPlan())
-	return c.syncPlan(ctx)
+	if err := c.syncPlan(ctx); err != nil {
+		return err
+	}
+	// A reporter that still uses the old socket would create its report again.
+	for _, h := range c.listMembers() {
+		c.workstation.run(ctx, nil, "kubectl wait --for create --timeout 20s kmsnodereport/"+c.current.name()+"."+h.name)
+	}
+	return c.administer(ctx, "kubectl get kmsnodereports -o name | grep -F /"+old.name()+". | xargs -r kubectl delete")
 }
 
 // admitNode boots a machine and creates its bundle.
@@ -207,7 +214,9 @@ func (c *cluster) admitNode(ctx context.Context, _ Step) error {
 		return errImpossible
 	}
 	h := c.bootHost(len(c.machines) - 1) // The workstation and the oracle have no number.
-	if c.current > 1 {                   // The bundle of a key migration needs the directories of the first provider.
+
+	// The bundle of a key migration needs the directories of the first provider.
+	if c.current > 1 {
 		for _, path := range []string{"/etc/sysusers.d/openbao-kms.conf", "/etc/tmpfiles.d/openbao-kms.conf"} {
 			h.writeFile(path, c.hosts[0].readFile(path))
 		}
