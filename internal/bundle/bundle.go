@@ -31,7 +31,7 @@ const (
 	// KubeadmFile holds the apiServer section of a v1beta4 ClusterConfiguration.
 	KubeadmFile = "kubeadm-apiserver.yaml"
 	// MarkerPrefix and the cluster's name form the name of a file that KubeadmFile mounts, so that the
-	// API server does not start on a node with another cluster's bundle.
+	// API server does not start on a node with another cluster's bundle. A key migration changes the name.
 	MarkerPrefix = "cluster-"
 	// RancherFile is the drop-in that holds the same settings for k3s or RKE2.
 	RancherFile = "rancher-apiserver.yaml"

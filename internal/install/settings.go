@@ -14,7 +14,7 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// markerVolume is the name of the volume whose file only this cluster's bundles contain.
+// markerVolume is the name of the volume whose file only the bundles of this cluster's current key contain.
 const markerVolume = "openbao-kms-cluster"
 
 // settings is a change to kube-apiserver's flags and volumes, in the format of kubeadm's apiServer

@@ -43,7 +43,7 @@ func (c *cluster) buildBundle(node string, files map[string][]byte) (*bundle.Bun
 		b.addPlatformFile(bundle.RancherFile, fmt.Sprintf(rancherPath, c.For))
 	default:
 		b.addHostFiles()
-		marker := bundle.MarkerPrefix + c.Name
+		marker := bundle.MarkerPrefix + b.data.InstanceName
 		b.addTemplate(markerFile, bundle.File{Name: marker, Role: bundle.RoleSystem, Target: encryptionDir + "/" + marker, Mode: 0o644})
 		b.addPlatformFile(bundle.KubeadmFile, "")
 	}

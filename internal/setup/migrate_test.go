@@ -145,7 +145,7 @@ func exclusiveNames(c *config.Config, files []bundle.File) []string {
 		c.State.Path, c.Auth.JWT.JWTFile, c.Auth.JWT.Role, c.Fingerprint(),
 	}
 	for _, f := range files {
-		if f.Role != bundle.RoleEncryption && f.Role != bundle.RolePlatform && !strings.HasPrefix(f.Name, markerFile) {
+		if f.Role != bundle.RoleEncryption && f.Role != bundle.RolePlatform {
 			names = append(names, f.Target)
 		}
 	}

@@ -46,6 +46,8 @@ var parsedTemplates = template.Must(template.New("").Funcs(template.FuncMap{
 type templateData struct {
 	*Options
 	Instance config.Instance
+	// InstanceName is the name of the cluster, with the number of its key after a key migration.
+	InstanceName string
 	// KeyMigration is true if Instance runs next to an earlier one.
 	KeyMigration     bool
 	Endpoints        []string // OpenBao addresses
@@ -79,7 +81,7 @@ func (o *Options) newTemplateData() templateData {
 	v := templateData{
 		Options: o, Endpoints: o.addresses(), UsesPrimaryGroup: o.usesPrimaryGroup(), SocketDirGroup: o.SocketGroup,
 		Probe: probeAddress(o.HealthAddress), ReadDirs: []string{o.instance.ConfigDir()},
-		Instance: o.instance, KeyMigration: o.isKeyMigration(),
+		Instance: o.instance, InstanceName: o.instanceName(), KeyMigration: o.isKeyMigration(),
 	}
 	if v.UsesPrimaryGroup {
 		v.SocketDirGroup = userName

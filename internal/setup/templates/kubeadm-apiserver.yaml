@@ -13,4 +13,4 @@ apiServer:
   - {name: openbao-kms-socket, hostPath: /run/openbao-kms, mountPath: /run/openbao-kms, readOnly: true, pathType: Directory}
   # Only this cluster's bundles contain this file. On a node that joins with another bundle, the
   # kubelet does not start the API server, which would write data that the others cannot read.
-  - {name: openbao-kms-cluster, hostPath: /etc/kubernetes/openbao-kms/cluster-{{.Name}}, mountPath: /etc/openbao-kms-cluster/{{.Name}}, readOnly: true, pathType: File}
+  - {name: openbao-kms-cluster, hostPath: /etc/kubernetes/openbao-kms/cluster-{{.InstanceName}}, mountPath: /etc/openbao-kms-cluster/{{.InstanceName}}, readOnly: true, pathType: File}
