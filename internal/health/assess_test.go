@@ -264,6 +264,21 @@ func TestNoAdviceToRaiseMinimumWhileVersionIsNeeded(t *testing.T) {
 	}
 }
 
+func TestAdvisedMinimumsAreAcceptedAndNeverLowered(t *testing.T) {
+	const both = "min_encryption_version=2 min_decryption_version=2"
+	for minEncryption, want := range []string{both, both, "min_decryption_version=2", "min_decryption_version=2"} {
+		facts := healthyFacts()
+		setMinimum(&facts, 1)
+		for _, n := range facts.Nodes {
+			n.Provider.Key.MinEncryptionVersion = minEncryption
+		}
+		finding, _ := Assess(facts).Find(ReasonMinimumTooLow)
+		if got := finding.Command(TransitKey{Path: "transit/keys/a"}); got != "bao write transit/keys/a/config "+want {
+			t.Errorf("with min_encryption_version=%d, the command is %q, want it to set %s", minEncryption, got, want)
+		}
+	}
+}
+
 func TestFindingsOfSeveralNodesAreMerged(t *testing.T) {
 	facts := healthyFacts()
 	facts.Nodes[0].Metrics.PlaintextResources = []string{"secrets"}

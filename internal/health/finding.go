@@ -22,6 +22,9 @@ type Finding struct {
 	// IsInMemory is true for ReasonVersionRetired if state.retiredBefore retires the version, which
 	// has another remedy.
 	IsInMemory bool
+	// IsEncryptionMinimumLow is true for ReasonMinimumTooLow if min_encryption_version is also below
+	// Version. OpenBao rejects a min_decryption_version above it.
+	IsEncryptionMinimumLow bool
 	// Details lists the affected resources, reason codes or readiness checks. They come from the
 	// facts, so they never appear in a command.
 	Details []string
@@ -73,7 +76,8 @@ type description struct {
 }
 
 const (
-	lostVersionAdvice   = "; if no snapshot has the version, follow docs/lost-key-version.md"
+	lostVersionAdvice = "; take a snapshot first, because a restore discards every newer key version; " +
+		"if no snapshot has the version, follow docs/lost-key-version.md"
 	unusedAdvice        = "verify that kube-apiserver is running with --encryption-provider-config, and that the file lists the provider"
 	doctorAdvice        = "run doctor on the node, and follow its advice"
 	memoryRestoreAdvice = "set state.retiredBefore to {version} in the provider's configuration, and restart the replicas one at a time"
@@ -85,7 +89,7 @@ var descriptions = []description{
 	{ReasonVersionReplaced, report.Fail, "version {version} of another key is needed{on}, so the key was re-created or the data belongs to another cluster",
 		"restore an OpenBao snapshot from the time when the data was written" + lostVersionAdvice},
 	{ReasonVersionTrimmed, report.Fail, "version {version} is needed{on}, but was trimmed in OpenBao",
-		"restore an OpenBao snapshot from before the key was trimmed" + lostVersionAdvice},
+		"restore a newer etcd backup, or an OpenBao snapshot that has both this version and the latest one" + lostVersionAdvice},
 	{ReasonVersionMissing, report.Fail, "version {version} is needed{on}, but is newer than the key in OpenBao",
 		"restore a more recent OpenBao snapshot" + lostVersionAdvice},
 	{ReasonVersionBlocked, report.Fail, "version {version} is needed{on}, but min_decryption_version blocks it",
@@ -173,6 +177,9 @@ func (f Finding) expand(text string) string {
 func (f Finding) Command(key TransitKey) string {
 	switch f.Reason {
 	case ReasonVersionBlocked, ReasonMinimumTooLow:
+		if f.IsEncryptionMinimumLow {
+			return key.WriteCommand("config", fmt.Sprintf("min_encryption_version=%[1]d min_decryption_version=%[1]d", f.Version))
+		}
 		return key.SetMinimumCommand("min_decryption_version", f.Version)
 	case ReasonVersionRetired:
 		if f.IsInMemory {

@@ -118,7 +118,7 @@ func checkMinimum(f Facts, n Node) ([]Finding, bool) {
 		return []Finding{{Reason: n.Provider.findObstacle(oldest), Version: oldest.TransitVersion}}, true
 	}
 	if retired := retiredBefore(f); minimum < retired {
-		return []Finding{{Reason: ReasonMinimumTooLow, Version: retired}}, true
+		return []Finding{{Reason: ReasonMinimumTooLow, Version: retired, IsEncryptionMinimumLow: n.Provider.Key.MinEncryptionVersion < retired}}, true
 	}
 	return nil, true
 }
