@@ -90,21 +90,21 @@ func (i *installer) refuseStartupFailures(checks []report.Check) error {
 		err, strings.Join(edited, ", "))
 }
 
-// probeProvider encrypts and decrypts through the running provider and OpenBao.
-func (i *installer) probeProvider(ctx context.Context) error {
-	checks, err := i.readChecks(ctx, "probe", "--socket", i.spec.socketPath)
+// probeProvider encrypts and decrypts through a running provider and OpenBao.
+func (i *installer) probeProvider(ctx context.Context, socket string) error {
+	checks, err := i.readChecks(ctx, "probe", "--socket", socket)
 	return cmp.Or(err, refuseFailures("probe", checks))
 }
 
-// checkProvider verifies that the API server can rely on the provider. If doctor finds no cause for
+// checkProvider verifies that the API server can rely on a provider. If diagnose finds no cause for
 // a failure, the provider is starting or recovering, and checkProvider waits for it.
-func (i *installer) checkProvider(ctx context.Context) error {
-	if i.isPredicting() || i.probeProvider(ctx) == nil {
+func (i *installer) checkProvider(ctx context.Context, socket string, diagnose func(context.Context) error) error {
+	if i.isPredicting() || i.probeProvider(ctx, socket) == nil {
 		return nil
 	}
-	if err := i.runDoctor(ctx); err != nil {
+	if err := diagnose(ctx); err != nil {
 		return fmt.Errorf("the provider is not working: %w", err)
 	}
 	i.Log("Wait for the provider to become ready")
-	return i.waitFor(ctx, func() error { return i.probeProvider(ctx) })
+	return i.waitFor(ctx, func() error { return i.probeProvider(ctx, socket) })
 }

@@ -277,8 +277,21 @@ func (i *installer) finishRollback(ctx context.Context) error {
 		}
 	}
 	i.result.Complete = !i.isPredicting()
-	i.result.Next = "Keep the Transit key and the provider's configuration and state for as long as an etcd backup needs them."
+	i.result.Next = describeRollback(i.goal.layout())
 	return nil
+}
+
+// describeRollback returns the next steps after a rollback to a layout. The rollback of a key migration
+// leaves the data encrypted by the earlier provider, which an uninstallation would then remove.
+func describeRollback(goal transition.Layout) string {
+	next := "Keep the Transit key and the provider's configuration and state for as long as an etcd backup needs them."
+	for _, key := range goal.ListKeys() {
+		if instance, isProvider := findInstance(key); isProvider && goal.WritesWith(key.Material) {
+			return fmt.Sprintf("The data is still encrypted, with %s, so keep %s running. Install that provider's bundles again "+
+				"on all nodes; a rollback with those bundles undoes the earlier installation. %s", key, instance.Name(), next)
+		}
+	}
+	return next
 }
 
 // removeFiles removes those of the paths that exist.

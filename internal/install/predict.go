@@ -1,6 +1,7 @@
 package install
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -106,17 +107,40 @@ func checkAccess(apiServerGroups []int64, group string) error {
 		group, apiServerGroups, providerUser, manualGuide)
 }
 
-// checkEarlierProviders refuses to add a provider from before a key migration while it is stopped. The API
-// server would reject the file on a reload, and would not become ready after a restart. Other plugins are not
-// checked, because their sockets can have another path in the API server's pod.
-func checkEarlierProviders(from, to transition.Layout, ownSocket string, isListening func(socket string) bool) error {
+// findInstance returns the provider that serves a key. It does not recognize other plugins or custom paths,
+// because their sockets can have another path in the API server's pod.
+func findInstance(key encryptionconfig.Key) (config.Instance, bool) {
+	instance, _ := config.InstanceForSocket(key.Material)
+	return instance, key.Material == instance.SocketPath()
+}
+
+// listAddedProviders returns the providers from before a key migration that a step adds to the API server.
+func listAddedProviders(from, to transition.Layout, ownSocket string) (added []config.Instance) {
 	for _, key := range to.ListKeys() {
-		instance, _ := config.InstanceForSocket(key.Material)
-		if key.Material == instance.SocketPath() && key.Material != ownSocket && !from.Uses(key.Material) && !isListening(key.Material) {
-			return refuse("the API server needs the earlier provider %s again, but nothing listens on %s; run "+
-				"'systemctl enable --now %s' on every node and repeat this command; if a node lacks that provider, "+
-				"see docs/migrate-key.md#restore-an-older-backup", key.Name, key.Material, instance.Name())
+		instance, isProvider := findInstance(key)
+		if isProvider && key.Material != ownSocket && !from.Uses(key.Material) && !slices.Contains(added, instance) {
+			added = append(added, instance)
 		}
+	}
+	return added
+}
+
+// checkEarlierProvider refuses a provider that does not work. The API server would reject a file that lists
+// it on a reload, and would not become ready after a restart.
+func (i *installer) checkEarlierProvider(ctx context.Context, earlier config.Instance) error {
+	const guide = "docs/migrate-key.md#restore-an-older-backup"
+	if !isSocketListening(ctx, earlier.SocketPath()) {
+		return refuse("the API server needs the earlier provider %[1]s again, but nothing listens on %[2]s; run "+
+			"'systemctl enable --now %[1]s' on every node and repeat this command; if a node lacks that provider, see %[3]s",
+			earlier.Name(), earlier.SocketPath(), guide)
+	}
+	diagnose := func(ctx context.Context) error {
+		checks, err := i.readChecks(ctx, "doctor", "--startup", "--config", earlier.ConfigPath())
+		return cmp.Or(err, refuseFailures("doctor --config "+earlier.ConfigPath(), checks))
+	}
+	if err := i.checkProvider(ctx, earlier.SocketPath(), diagnose); err != nil {
+		return fmt.Errorf("the API server needs the earlier provider %s again, but %w\n"+
+			"If you have deleted its role, run 'kubectl baokms init' in its directory; see %s", earlier.Name(), err, guide)
 	}
 	return nil
 }

@@ -3,6 +3,7 @@ package install
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -10,6 +11,7 @@ import (
 	"github.com/baokms/baokms/internal/apiserver/encryptionconfig"
 	"github.com/baokms/baokms/internal/health"
 	"github.com/baokms/baokms/internal/install/transition"
+	"github.com/baokms/baokms/internal/provider/config"
 	"github.com/baokms/baokms/internal/testutil/must"
 )
 
@@ -74,27 +76,35 @@ func TestEtcdDataDirectoryComesFromItsManifest(t *testing.T) {
 	}
 }
 
-func TestStoppedEarlierProviderIsNotAdded(t *testing.T) {
+func TestOnlyAddedEarlierProvidersAreChecked(t *testing.T) {
 	newKey := func(socket string) encryptionconfig.Key {
 		return encryptionconfig.Key{Type: encryptionconfig.KMSv2, Name: "prod", Material: socket}
 	}
 	own, earlier, foreign := newKey("/run/openbao-kms/kms-3.sock"), newKey("/run/openbao-kms/kms-2.sock"), newKey("/kms/plugin.sock")
 	newLayout := func(keys ...encryptionconfig.Key) transition.Layout { return transition.Layout{"secrets": keys} }
 	for _, test := range []struct {
-		name                   string
-		from, to               transition.Layout
-		isListening, isRefused bool
+		name     string
+		from, to transition.Layout
+		want     []config.Instance
 	}{
-		{"stopped", newLayout(own), newLayout(own, earlier), false, true},
-		{"stopped, and the API server has no file", nil, newLayout(own, earlier), false, true},
-		{"running", newLayout(own), newLayout(own, earlier), true, false},
-		{"already listed", newLayout(earlier, own), newLayout(own, earlier), false, false},
-		{"the bundle's provider, which the step starts", newLayout(earlier), newLayout(earlier, own), false, false},
-		{"another plugin", newLayout(own), newLayout(own, foreign), false, false},
+		{"added", newLayout(own), newLayout(own, earlier), []config.Instance{2}},
+		{"the API server has no file", nil, newLayout(own, earlier), []config.Instance{2}},
+		{"already listed", newLayout(earlier, own), newLayout(own, earlier), nil},
+		{"the bundle's provider, which the step starts", newLayout(earlier), newLayout(earlier, own), nil},
+		{"another plugin", newLayout(own), newLayout(own, foreign), nil},
 	} {
-		err := checkEarlierProviders(test.from, test.to, own.Material, func(string) bool { return test.isListening })
-		if (err != nil) != test.isRefused || err != nil && !strings.Contains(err.Error(), "enable --now bao-kms-provider-2'") {
-			t.Errorf("%s: checkEarlierProviders() = %v, want a refusal: %t", test.name, err, test.isRefused)
+		if got := listAddedProviders(test.from, test.to, own.Material); !slices.Equal(got, test.want) {
+			t.Errorf("%s: listAddedProviders() = %v, want %v", test.name, got, test.want)
 		}
+	}
+}
+
+func TestRollbackNamesTheProviderThatStillEncrypts(t *testing.T) {
+	earlier := encryptionconfig.Key{Type: encryptionconfig.KMSv2, Name: "prod", Material: "/run/openbao-kms/kms.sock"}
+	if next := describeRollback(transition.Layout{"secrets": {earlier}}); !strings.Contains(next, "keep bao-kms-provider running") {
+		t.Errorf("the next step after the rollback of a key migration is %q", next)
+	}
+	if next := describeRollback(configFile{}.layout()); strings.Contains(next, "still encrypted") {
+		t.Errorf("the next step after a rollback to plaintext is %q", next)
 	}
 }

@@ -323,7 +323,7 @@ func (i *installer) startProvider(ctx context.Context, restart bool) error {
 		if !i.isProviderListening(ctx) || restart && i.readSocketTime().Equal(oldSocket) {
 			return errors.New("no new process is listening on " + i.spec.socketPath)
 		}
-		return i.probeProvider(ctx)
+		return i.probeProvider(ctx, i.spec.socketPath)
 	})
 	if err != nil {
 		return fmt.Errorf("the provider did not become ready; %s: %w", hint, errors.Join(err, i.runDoctor(ctx)))

@@ -59,9 +59,10 @@ func (i *installer) applyStep(ctx context.Context, o observation, step transitio
 	if step.Action == transition.RemoveKeys && i.goalPath != i.spec.configPath {
 		return i.removeSettings(ctx)
 	}
-	isListening := func(socket string) bool { return isSocketListening(ctx, socket) }
-	if err := checkEarlierProviders(o.Current, step.Layout, i.spec.socketPath, isListening); err != nil {
-		return err
+	for _, earlier := range listAddedProviders(o.Current, step.Layout, i.spec.socketPath) {
+		if err := i.checkEarlierProvider(ctx, earlier); err != nil {
+			return err
+		}
 	}
 	content, err := i.spec.renderLayout(step.Layout, o.file, i.goal)
 	if err != nil {
@@ -87,7 +88,7 @@ func (i *installer) prepareProvider(ctx context.Context, o observation, step tra
 			return err
 		}
 	}
-	if err := i.checkProvider(ctx); err != nil {
+	if err := i.checkProvider(ctx, i.spec.socketPath, i.runDoctor); err != nil {
 		return err
 	}
 	switch {

@@ -102,7 +102,7 @@ type UnreadableError struct{ Objects []Objects }
 func (e *UnreadableError) Error() string {
 	return "neither the API server's EncryptionConfiguration nor the bundle has a key for these objects: " +
 		Describe(e.Objects) + "; use this cluster's newest bundle, add the key to the " +
-		"EncryptionConfiguration again, or delete the objects from etcd if their key is lost"
+		"EncryptionConfiguration again as in docs/migrate-key.md#restore-an-older-backup, or delete the objects from etcd if their key is lost"
 }
 
 // Decide returns the next safe step, a *RequestError or an *UnreadableError.
