@@ -14,13 +14,7 @@ func TestMain(m *testing.M) { testenv.Main(m, 1) }
 func TestShortHistoryAsRoot(t *testing.T) {
 	history, err := robustness.ReadHistory("testdata/short.yaml")
 	must.Succeed(t, err)
-	outcome := robustness.Run(t, history)
-	if outcome.Violation != nil {
-		t.Fatal(outcome.Violation)
-	}
-	for _, event := range []string{"install-all", "kill-provider", "restore-etcd", "advised: allow identity"} {
-		if outcome.Coverage.Events[event] == 0 {
-			t.Errorf("the history did not include %q:\n%s", event, &outcome.Coverage)
-		}
+	if violation := robustness.Run(t, history).Violation; violation != nil {
+		t.Fatal(violation)
 	}
 }

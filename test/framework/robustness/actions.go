@@ -36,7 +36,7 @@ var actions = map[string]action{
 	"replace-ca":       {perform: (*cluster).replaceCA},
 	"remove-old-ca":    {perform: (*cluster).removeOldCA},
 	"migrate-key":      {perform: (*cluster).migrateKey},
-	"finish-migration": {perform: (*cluster).finishMigration, isCommand: true},
+	"finish-migration": {perform: (*cluster).finishMigration, isCommand: true, usesChoice: true},
 
 	"admit-node":  {perform: (*cluster).admitNode},
 	"join-node":   {perform: (*cluster).joinNode},

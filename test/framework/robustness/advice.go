@@ -9,6 +9,11 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	apiserverv1 "k8s.io/apiserver/pkg/apis/apiserver/v1"
+	"sigs.k8s.io/yaml"
+
+	"github.com/baokms/baokms/internal/testutil/must"
 )
 
 const (
@@ -33,6 +38,10 @@ type skill struct {
 var skills = []skill{
 	{"restore OpenBao", regexp.MustCompile(`(?i)restore (the (original )?(Transit )?key|an? [^.;]*snapshot|OpenBao from)`),
 		func(c *cluster, ctx context.Context, _ *host, _ []string) error { return c.rescueOpenBao(ctx) }},
+	{"create the old role", regexp.MustCompile(`earlier provider bao-kms-provider-?(\d*) again, .*run 'kubectl baokms init' in its directory`),
+		func(c *cluster, ctx context.Context, _ *host, match []string) error {
+			return c.administer(ctx, parseInstance(match[1]).initCommand()+" --nodes "+c.listHostNames())
+		}},
 	{"replace the CA", regexp.MustCompile(`replace the client CA again`),
 		func(c *cluster, ctx context.Context, _ *host, _ []string) error {
 			return c.runInitFirst(ctx, c.discardCA())
@@ -53,7 +62,12 @@ var skills = []skill{
 			return c.configureKey(ctx, "min_decryption_version=%s", match[1])
 		}},
 	{"restore versions", regexp.MustCompile(`(runuser -u \S+ -- )?bao-kms-provider restore-versions --versions \d+(,\d+)*`), (*cluster).restoreVersions},
-	{"start a provider", regexp.MustCompile(`'(systemctl enable --now bao-kms-provider-?(\d*))' on every node`), (*cluster).startProvider},
+	{"start a provider", regexp.MustCompile(`'systemctl enable --now bao-kms-provider-?(\d*)' on every node`),
+		func(c *cluster, ctx context.Context, _ *host, match []string) error {
+			return c.startProvider(ctx, parseInstance(match[1]))
+		}},
+	{"add an old provider", regexp.MustCompile(`(\w+) \(\d+ with k8s:enc:kms:v2:(` + clusterName + `(?:-key(\d+))?[^:]*):\).*#restore-an-older-backup`),
+		(*cluster).addOldProvider},
 	{"delete a Node", regexp.MustCompile(`kubectl delete node (cp-\d+)`),
 		func(c *cluster, ctx context.Context, _ *host, match []string) error {
 			if c.findHost(match[1]) != nil {
@@ -95,21 +109,48 @@ func (c *cluster) restoreVersions(ctx context.Context, _ *host, match []string) 
 	return err
 }
 
+// parseInstance takes the digits in the name of a provider or its key. The first provider has none.
+func parseInstance(digits string) instance {
+	number, _ := strconv.Atoi(digits)
+	return instance(max(number, 1))
+}
+
 // startProvider starts an earlier provider on every host. It first installs the provider on those that
-// joined after the migration, as in "Restore an older backup" of docs/migrate-key.md.
-func (c *cluster) startProvider(ctx context.Context, _ *host, match []string) (err error) {
-	earlier := instance(1)
-	if match[2] != "" {
-		number, _ := strconv.Atoi(match[2]) // The pattern matches only digits.
-		earlier = instance(number)
-	}
+// lack its files, as in "Restore an older backup" of docs/migrate-key.md.
+func (c *cluster) startProvider(ctx context.Context, earlier instance) (err error) {
 	for _, h := range c.hosts {
 		if h.readFile("/etc/openbao-kms"+earlier.suffix()+"/config.yaml") == nil {
 			err = errors.Join(err, c.installProviderFiles(ctx, h, earlier))
 		}
-		err = errors.Join(err, h.run(ctx, nil, match[1]).check())
+		err = errors.Join(err, h.run(ctx, nil, "systemctl enable --now bao-kms-provider"+earlier.suffix()).check())
 	}
 	return err
+}
+
+// addOldProvider follows the same section for a provider that the newest bundle does not know.
+func (c *cluster) addOldProvider(ctx context.Context, _ *host, match []string) error {
+	resource, name, earlier := match[1], match[2], parseInstance(match[3])
+	if err := errors.Join(c.administer(ctx, earlier.initCommand()+" --nodes "+c.listHostNames()), c.startProvider(ctx, earlier)); err != nil {
+		return err
+	}
+	entry := apiserverv1.ProviderConfiguration{KMS: &apiserverv1.KMSConfiguration{
+		APIVersion: "v2", Name: name, Endpoint: "unix:///run/openbao-kms/kms" + earlier.suffix() + ".sock",
+	}}
+	for _, h := range c.listMembers() {
+		var file apiserverv1.EncryptionConfiguration
+		must.Succeed(c.t, yaml.Unmarshal(h.readFile(encryptionConfigPath), &file))
+		for i, group := range file.Resources {
+			isListed := slices.ContainsFunc(group.Providers, func(p apiserverv1.ProviderConfiguration) bool { return p.KMS != nil && p.KMS.Name == name })
+			if slices.Contains(group.Resources, resource) && !isListed {
+				file.Resources[i].Providers = append(group.Providers, entry)
+			}
+		}
+		content, err := yaml.Marshal(file)
+		must.Succeed(c.t, err)
+		h.run(ctx, content, "cat > "+encryptionConfigPath)
+	}
+	c.runOnHosts(ctx, Step{}, installCommand+" --wait --allow key-removal")
+	return nil
 }
 
 func (c *cluster) installProviderFiles(ctx context.Context, h *host, i instance) error {

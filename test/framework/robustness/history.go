@@ -15,8 +15,11 @@ import (
 // random choice, so the same steps can be replayed. The timing of the servers differs between runs.
 type History struct {
 	// AutomaticRewrite sets spec.rewrite in the KMSRotationPlan.
-	AutomaticRewrite bool   `json:"automaticRewrite"`
-	Steps            []Step `json:"steps"`
+	AutomaticRewrite bool `json:"automaticRewrite"`
+	// ExpectedEvents lists keys of Coverage.Events without which a history that was written for them would
+	// pass in vain. Marshal and Shorten omit it.
+	ExpectedEvents []string `json:"expectedEvents,omitempty"`
+	Steps          []Step   `json:"steps"`
 }
 
 // Step is one action of the administrator. A step that is impossible in the cluster's state does nothing,
@@ -103,7 +106,7 @@ func pick[T any](items []T, index int) T { return items[(index+len(items)-1)%len
 // shortest failing history that it has found when no removal is left to try, or fails returns an error.
 func Shorten(h History, fails func(History) (bool, error)) (History, error) {
 	try := func(steps []Step) (bool, error) {
-		candidate := History{h.AutomaticRewrite, steps}
+		candidate := History{AutomaticRewrite: h.AutomaticRewrite, Steps: steps}
 		hasFailed, err := fails(candidate)
 		if hasFailed {
 			h = candidate

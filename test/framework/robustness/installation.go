@@ -184,8 +184,9 @@ func (c *cluster) migrateKey(ctx context.Context, _ Step) error {
 	return c.initializeInstance(ctx, c.current+1, "--migrate-from current.yaml")
 }
 
-// finishMigration stops the old provider once the installer has reported completion on every node.
-func (c *cluster) finishMigration(ctx context.Context, _ Step) error {
+// finishMigration stops the old provider and deletes its role, once the installer has reported completion on
+// every node. Some administrators keep the provider's files.
+func (c *cluster) finishMigration(ctx context.Context, s Step) error {
 	old := *c.monitored.Load()
 	if old == c.current {
 		return errImpossible
@@ -193,9 +194,11 @@ func (c *cluster) finishMigration(ctx context.Context, _ Step) error {
 	if !c.isInstalled(ctx) {
 		return errRefused
 	}
+	removeFiles := pick([]string{"; rm -rf /etc/openbao-kms%[1]s/* /var/lib/openbao-kms/state%[1]s/*", ""}, s.Choice)
 	for _, h := range c.hosts {
-		h.run(c.t.Context(), nil, "systemctl disable --now bao-kms-provider"+old.suffix())
+		h.run(c.t.Context(), nil, fmt.Sprintf("systemctl disable --now bao-kms-provider%[1]s"+removeFiles, old.suffix()))
 	}
+	c.workstation.run(c.t.Context(), nil, "bao delete auth/cert-kms"+old.suffix()+"/certs/"+old.name())
 	c.monitored.Store(new(c.current))
 	c.manifests = append(c.manifests, c.renderPlan())
 	if err := c.syncPlan(ctx); err != nil {

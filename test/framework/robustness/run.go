@@ -72,6 +72,11 @@ func Run(t *testing.T, h History) (outcome Outcome) {
 	if outcome.Coverage = r.coverage; outcome.Violation == nil && r.coverage.Writes < len(resources)*initialObjects+r.coverage.Steps {
 		t.Errorf("only %d writes were acknowledged in %d steps", r.coverage.Writes, r.coverage.Steps)
 	}
+	for _, event := range h.ExpectedEvents {
+		if outcome.Violation == nil && r.coverage.Events[event] == 0 {
+			t.Errorf("the history did not include %q:\n%s", event, &r.coverage)
+		}
+	}
 	return outcome
 }
 

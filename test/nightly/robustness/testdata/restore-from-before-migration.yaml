@@ -1,5 +1,6 @@
-# The installer added the old provider to the API server's file although it was stopped.
+# The installer added the old provider to the API server's file although it was stopped, or lacked its role.
 automaticRewrite: false
+expectedEvents: [finish-migration, "advised: start a provider", "advised: create the old role"]
 steps:
   - {action: install-all}
   - {action: back-up-etcd}

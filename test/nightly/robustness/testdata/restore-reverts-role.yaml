@@ -1,5 +1,6 @@
 # No advice led to a login after a restore of OpenBao had removed the new CA and the new node from the role.
 automaticRewrite: false
+expectedEvents: [join-node, "advised: replace the CA"]
 steps:
   - {action: install-all}
   - {action: replace-ca}

@@ -1,5 +1,6 @@
 # The advised restore-versions command failed when root ran it.
 automaticRewrite: false
+expectedEvents: [retire-without-scan, "advised: restore versions"]
 steps:
   - {action: install-all}
   - {action: rotate}
