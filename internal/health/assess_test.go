@@ -279,6 +279,22 @@ func TestAdvisedMinimumsAreAcceptedAndNeverLowered(t *testing.T) {
 	}
 }
 
+func TestRestoreIsAdvisedOnlyIfTrimmedVersionWasRequested(t *testing.T) {
+	for _, wasRequested := range []bool{false, true} {
+		facts := healthyFacts()
+		setMinimum(&facts, 3)
+		n := &facts.Nodes[0]
+		n.Provider.Key.MinAvailableVersion = 3
+		if wasRequested {
+			refuse(n, testKey(2))
+		}
+		finding, found := Assess(facts).Find(ReasonVersionTrimmed)
+		if !found || strings.Contains(finding.NextStep(), "restore") != wasRequested {
+			t.Errorf("with a request for the version: %t, the finding is %+v", wasRequested, finding)
+		}
+	}
+}
+
 func TestFindingsOfSeveralNodesAreMerged(t *testing.T) {
 	facts := healthyFacts()
 	facts.Nodes[0].Metrics.PlaintextResources = []string{"secrets"}

@@ -81,7 +81,9 @@ const (
 	unusedAdvice        = "verify that kube-apiserver is running with --encryption-provider-config, and that the file lists the provider"
 	doctorAdvice        = "run doctor on the node, and follow its advice"
 	memoryRestoreAdvice = "set state.retiredBefore to {version} in the provider's configuration, and restart the replicas one at a time"
-	writeAdvice         = "create or update a Secret through this API server, then check again"
+	// A node can retain a trimmed version that no data needs, so a restore is not the first choice.
+	missedTrimAdvice = "the node has missed a retirement; follow the advice of doctor for registry.metadata"
+	writeAdvice      = "create or update a Secret through this API server, then check again"
 )
 
 // descriptions lists causes before their effects, which is the order in which to resolve them.
@@ -155,8 +157,11 @@ func (f Finding) Message() string {
 
 // NextStep describes the remedy as a lowercase clause in the imperative, without its command.
 func (f Finding) NextStep() string {
-	if f.IsInMemory {
+	switch {
+	case f.IsInMemory:
 		return f.expand(memoryRestoreAdvice)
+	case f.Reason == ReasonVersionTrimmed && f.Check == CheckTransitMinimum:
+		return missedTrimAdvice
 	}
 	return f.expand(descriptions[f.Reason.priority()].nextStep)
 }

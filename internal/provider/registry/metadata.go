@@ -2,6 +2,7 @@ package registry
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/baokms/baokms/internal/provider/problem"
@@ -111,7 +112,7 @@ func (r *Registry) Validate(md Metadata, rules Rules) error {
 	case len(blocked) > 0:
 		return newVersionError(VersionsBlocked, blocked, fmt.Sprintf(
 			"min_decryption_version %d or min_available_version %d blocks decryption with a version that this node retains",
-			md.MinDecryption, md.MinAvailable), rules.blockedVersionRemedy())
+			md.MinDecryption, md.MinAvailable), rules.blockedVersionRemedy(md, blocked))
 	}
 	return nil
 }
@@ -130,14 +131,19 @@ func (rules Rules) restoreRemedy(nextStep string) string {
 	return nextStep + LostVersionHint
 }
 
-// blockedVersionRemedy returns the remedy for VersionsBlocked.
-func (rules Rules) blockedVersionRemedy() string {
-	const lower = "lower the minimum in OpenBao"
+// blockedVersionRemedy returns the remedy for VersionsBlocked. blocked is in ascending order. OpenBao
+// rejects a min_decryption_version below min_available_version, and never lowers the latter.
+func (rules Rules) blockedVersionRemedy(md Metadata, blocked []int) string {
+	remedy := "a trim cannot be undone, so if data needs the version, restore an OpenBao snapshot that has both it " +
+		"and the latest version"
+	if i := slices.IndexFunc(blocked, func(v int) bool { return v >= md.MinAvailable }); i >= 0 {
+		remedy = fmt.Sprint("lower min_decryption_version to ", blocked[i])
+	}
 	if rules.InMemory {
-		return lower + "; alternatively, only if no data needs the version, restart this provider to adopt the " +
+		remedy += "; alternatively, only if no data needs the version, restart this provider to adopt the " +
 			"versions that OpenBao allows"
 	}
-	return lower
+	return remedy
 }
 
 // BlocksDecryption reports whether version is below min_decryption_version or

@@ -105,8 +105,9 @@ var reasonMessages = map[Reason]struct{ summary, nextStep string }{
 		nextStep: "read the key from the active OpenBao node, and only if the version is also missing there, " + restoreKeyInOpenBao,
 	},
 	VersionsBlocked: {
-		summary:  "a minimum version setting in OpenBao blocks decryption with a version that this node retains",
-		nextStep: "lower the minimum in OpenBao",
+		summary: "a minimum version setting in OpenBao blocks decryption with a version that this node retains",
+		nextStep: "lower min_decryption_version; if the version was trimmed or retired on the other nodes, see " +
+			"registry.metadata in the output of 'bao-kms-provider doctor'",
 	},
 	RetiredTooFar: {
 		summary:  "state.retiredBefore retires a version that may still be used for encryption",

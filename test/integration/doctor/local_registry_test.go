@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -189,6 +190,35 @@ func TestMissingServiceDirectoriesWarn(t *testing.T) {
 	assertCheck(t, r, "socket.path", report.Warn, "socket_directory_missing", "server.socketPath", "systemd-tmpfiles")
 	assertPassed(t, r, "registry.metadata", "keyid.deterministic", "transit.roundtrip")
 	assertFindings(t, r, "registry.state", "socket.path")
+}
+
+// OpenBao rejects a minimum below a trim, so a node that has missed one needs another remedy.
+func TestTrimmedVersions(t *testing.T) {
+	t.Parallel()
+	node := newIsolatedNode(t, nodeOptions{})
+	node.startProvider(t)
+	node.stopProvider(t)
+	node.rotateKey(t, 2)
+	node.promoteVersion(t, 2)
+	node.rotateKey(t, 3)
+	for _, step := range []struct {
+		minDecryption, minAvailable int
+		want                        []string
+	}{
+		{2, 2, []string{"cannot be undone", "retire-versions --before-version 2"}},
+		{3, 2, []string{"lower min_decryption_version to 2", "healthy peer"}},
+		{3, 3, []string{"cannot be undone", "healthy peer"}},
+	} {
+		must.Succeed(t, node.bao.ConfigureKey(t.Context(), key,
+			map[string]any{"min_encryption_version": step.minDecryption, "min_decryption_version": step.minDecryption}))
+		must.Succeed(t, node.bao.Root().Do(t.Context(), http.MethodPost, node.bao.Mount()+"/keys/"+key+"/trim",
+			map[string]any{"min_available_version": step.minAvailable}, nil))
+		r := runDoctor(t, node)
+		assertCheck(t, r, "registry.metadata", report.Fail, "versions_blocked", step.want...)
+		if text := formatCheck(findCheck(t, r, "registry.metadata")); step.minAvailable == step.minDecryption && strings.Contains(text, "lower") {
+			t.Errorf("the remedy lowers the minimum below a trim: %s", text)
+		}
+	}
 }
 
 func TestRaisedMinimumVersions(t *testing.T) {

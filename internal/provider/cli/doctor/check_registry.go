@@ -254,7 +254,10 @@ func checkMetadata(ctx context.Context, e *checkEnv) report.Check {
 	}
 	if err != nil {
 		p := asRegistryProblem(err)
-		return newFailure(p.Code, p.Message(), p.NextStep+suggestRetirement(r, e.metadata, p))
+		if p.Code == registry.VersionsBlocked && !e.config.State.InMemory() {
+			p.NextStep += "; or, only if no data needs these versions, " + suggestCatchingUp(r, e.metadata)
+		}
+		return newFailure(p.Code, p.Message(), p.NextStep)
 	}
 	if r.EncryptionBlocked(e.metadata) {
 		blocked := status.Problem(status.EncryptionBlocked, "")
@@ -285,24 +288,14 @@ func (e *checkEnv) diagnoseRereadError(err error) report.Check {
 	return f
 }
 
-// suggestRetirement returns an additional remedy if a minimum version in OpenBao blocks only
-// decrypt-only versions, and "" otherwise. See recovery by retirement in docs/design/registry.md.
-func suggestRetirement(r *registry.Registry, md registry.Metadata, cause *problem.Error) string {
-	if cause.Code != registry.VersionsBlocked {
-		return ""
+// suggestCatchingUp returns the remedy for a node that has missed a retirement. Such a node accepts no
+// new version, and cannot retire its active one. See "Retirement and restoration" in docs/design/registry.md.
+func suggestCatchingUp(r *registry.Registry, md registry.Metadata) string {
+	if md.BlocksDecryption(r.Active().TransitVersion) {
+		return "stop the provider, replace its state file and checkpoint with those of a healthy peer, and start it again"
 	}
-	before := 0
-	for _, e := range r.Entries() {
-		if !e.State.Retained() || !md.BlocksDecryption(e.TransitVersion) {
-			continue
-		}
-		if e.State != registry.Retired {
-			return ""
-		}
-		before = e.TransitVersion + 1
-	}
-	return fmt.Sprintf("; or, only if no data needs these versions, stop the provider and run 'bao-kms-provider "+
-		"retire-versions --before-version %d'", before)
+	return fmt.Sprintf("retire them on this node: %sbao-kms-provider retire-versions --before-version %d",
+		RunAsPrefix(), max(md.MinDecryption, md.MinAvailable))
 }
 
 // checkKeyIDs recomputes every key_id from the configuration, using both the recorded creation time

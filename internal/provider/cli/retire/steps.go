@@ -23,8 +23,8 @@ func (req Request) planSteps(o doctor.Options, c *output.Change) []output.Step {
 		prepare[1].Text = "Have this plan reviewed; activeKeyIdHash must be the same on every node, but " + ownPlan
 	}
 	if c.Recovery {
-		prepare[0].Text = "If an object or backup may still need these versions, lower the minimum version in OpenBao " +
-			"instead of applying this plan"
+		prepare[0].Text = "If an object or backup may still need these versions, and they were not trimmed, lower " +
+			"min_decryption_version in OpenBao instead of applying this plan"
 	}
 	apply := output.Step{
 		Text: "Apply this plan as root; the command restarts the provider, and fails if the registry has changed",
@@ -53,7 +53,7 @@ func (req Request) appliedSteps(c *output.Change) []output.Step {
 		return []output.Step{{Text: "Repeat on every other node where these versions are removed, one node at a time"}}
 	case c.Recovery:
 		return []output.Step{
-			{Text: "Repeat on every other node, one node at a time: the minimum version in OpenBao blocks all of them"}}
+			{Text: "Repeat on every other node that retains these versions, one node at a time"}}
 	}
 	return []output.Step{
 		{Text: "Back up the state directory, and apply the retirement on the other nodes, one node at a time"},
