@@ -57,6 +57,14 @@ var skills = []skill{
 		func(c *cluster, ctx context.Context, _ *host, _ []string) error {
 			return c.runInit(ctx, "--nodes "+c.listHostNames())
 		}},
+	{"retire on a lagging node", regexp.MustCompile(`retire them on this node: ((runuser -u \S+ -- )?bao-kms-provider retire-versions --before-version \d+)`),
+		func(c *cluster, ctx context.Context, h *host, match []string) error {
+			if !c.hasMissedRetirement(ctx, h) {
+				return errImpossible
+			}
+			return c.changeRegistry(ctx, h, *c.monitored.Load(), match[1])
+		}},
+	{"copy the state of a peer", regexp.MustCompile(`replace its state file and checkpoint with those of a healthy peer`), (*cluster).copyState},
 	{"lower the minimum", regexp.MustCompile(`(?i)lower min_decryption_version to (\d+)`),
 		func(c *cluster, ctx context.Context, _ *host, match []string) error {
 			return c.configureKey(ctx, "min_decryption_version=%s", match[1])
@@ -107,6 +115,32 @@ func (c *cluster) restoreVersions(ctx context.Context, _ *host, match []string) 
 		}
 	}
 	return err
+}
+
+// hasMissedRetirement reports whether the administrator can rule out that data needs the blocked versions.
+// The plan knows nothing about a host that has not joined.
+func (c *cluster) hasMissedRetirement(ctx context.Context, h *host) bool {
+	key := c.readKey()
+	return h != nil && (key.MinAvailable == key.MinDecryption || !h.hasJoined() && c.requireMinimum(ctx, key.MinDecryption) == nil)
+}
+
+// copyState follows "The state directory" in docs/operate.md.
+func (c *cluster) copyState(ctx context.Context, h *host, _ []string) error {
+	if !c.hasMissedRetirement(ctx, h) {
+		return errImpossible
+	}
+	suffix := c.monitored.Load().suffix()
+	dir := "/var/lib/openbao-kms/state" + suffix
+	for _, peer := range c.listMembers() {
+		files := peer.execute(ctx, nil, "tar -c -C "+dir+" key-registry.json.checkpoint key-registry.json")
+		if peer != h && files.exitCode == 0 {
+			return h.run(ctx, []byte(files.stdout), fmt.Sprintf(`cd $(mktemp -d); tar -x
+				systemctl stop bao-kms-provider%[1]s
+				install -o openbao-kms -m 0600 key-registry.json key-registry.json.checkpoint %[2]s
+				systemctl start bao-kms-provider%[1]s`, suffix, dir)).check()
+		}
+	}
+	return errImpossible
 }
 
 // parseInstance takes the digits in the name of a provider or its key. The first provider has none.

@@ -6,12 +6,13 @@ import (
 )
 
 const (
-	// rounds is the number of procedures after the installation. An accident follows or interrupts most of them.
+	// rounds is the number of procedures after the installation. An accident follows or interrupts each of them.
 	rounds = 3
+	// SeedsPerCycle is the number of consecutive seeds, starting at a multiple of it, that include every accident.
+	SeedsPerCycle = uint64(len(accidents)+rounds-1) / rounds
 	// The probabilities are per step, per round or per history.
 	slipProbability             = 0.15
 	faultProbability            = 0.2
-	accidentProbability         = 0.9
 	overlapProbability          = 0.3
 	recoveryProbability         = 0.7
 	automaticRewriteProbability = 0.3
@@ -21,7 +22,7 @@ const (
 
 // episode is a sequence of actions that belong together.
 type episode struct {
-	// weight is relative to the other procedures or accidents. For a reaction, it is a percentage.
+	// weight is relative to the other procedures. For a reaction, it is a percentage.
 	weight int
 	steps  []Step
 }
@@ -65,16 +66,16 @@ var procedures = []episode{
 }
 
 // accidents lists what goes wrong, after any steps without which it would have no effect.
-var accidents = []episode{
-	{6, sequence("restore-etcd")},
-	{2, sequence("restore-openbao")},
-	{5, slices.Concat(rotation, sequence("restore-old-openbao"))},
-	{5, sequence("re-create-key")},
-	{3, sequence("lose-directory")},
-	{3, sequence("drop-flags")},
-	{1, slices.Concat(retirement, sequence("lower-minimums"))},
-	{1, slices.Concat(rotation, sequence("raise-minimum-early"))},
-	{1, slices.Concat(rotation, sequence("raise-encryption-minimum", "retire-without-scan"))},
+var accidents = [...][]Step{
+	sequence("restore-etcd"),
+	sequence("restore-openbao"),
+	slices.Concat(rotation, sequence("restore-old-openbao")),
+	sequence("re-create-key"),
+	sequence("lose-directory"),
+	sequence("drop-flags"),
+	slices.Concat(retirement, sequence("lower-minimums")),
+	slices.Concat(rotation, sequence("raise-minimum-early")),
+	slices.Concat(rotation, sequence("raise-encryption-minimum", "retire-without-scan")),
 }
 
 // reactions lists what an administrator tries when something looks wrong, before following any advice.
@@ -93,19 +94,26 @@ var reactions = []episode{
 func Generate(seed uint64) History {
 	g := generator{rand.New(rand.NewPCG(seed, 0))}
 	steps := g.vary(pick(installations, g.IntN(len(installations))))
-	chosenAccidents := g.choose(accidents, rounds)
+	chosenAccidents := dealAccidents(seed)
 	for i, procedure := range g.choose(procedures, rounds) {
 		steps = append(steps, g.vary(procedure.steps)...)
-		if !g.happens(accidentProbability) {
-			continue
-		}
 		position := len(steps)
 		if g.happens(overlapProbability) {
 			position -= 1 + g.IntN(len(procedure.steps))
 		}
-		steps = slices.Insert(steps, position, slices.Concat(g.vary(chosenAccidents[i].steps), g.react())...)
+		steps = slices.Insert(steps, position, slices.Concat(g.vary(chosenAccidents[i]), g.react())...)
 	}
 	return History{AutomaticRewrite: g.happens(automaticRewriteProbability), Steps: steps}
+}
+
+// dealAccidents returns one accident for each round. The seeds of a cycle share one random order, because a
+// run has time for so few histories that independent draws would leave out several accidents.
+func dealAccidents(seed uint64) (dealt [][]Step) {
+	order := rand.New(rand.NewPCG(seed/SeedsPerCycle, 1)).Perm(len(accidents))
+	for i := range rounds {
+		dealt = append(dealt, accidents[order[(int(seed%SeedsPerCycle)*rounds+i)%len(order)]])
+	}
+	return dealt
 }
 
 type generator struct{ *rand.Rand }

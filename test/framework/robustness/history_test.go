@@ -42,6 +42,20 @@ func TestSeedsCoverEveryActionSlipAndFault(t *testing.T) {
 	}
 }
 
+func TestEachCycleOfSeedsHasEveryAccident(t *testing.T) {
+	for cycle := range uint64(50) {
+		var steps []Step
+		for seed := range SeedsPerCycle {
+			steps = append(steps, Generate(cycle*SeedsPerCycle+seed).Steps...)
+		}
+		for _, accident := range accidents {
+			if name := pick(accident, 0).Action; !slices.ContainsFunc(steps, func(s Step) bool { return s.Action == name }) {
+				t.Errorf("cycle %d lacks %s", cycle, name)
+			}
+		}
+	}
+}
+
 // The nightly tests take too long to be the first to notice a renamed action.
 func TestSavedHistoriesAreValid(t *testing.T) {
 	files, err := filepath.Glob("../../*/robustness/testdata/*.yaml")

@@ -65,9 +65,10 @@ func (c *cluster) awaitRotation(ctx context.Context, _ Step) error {
 	return c.administer(ctx, fmt.Sprint("kubectl baokms status --wait-for-version ", c.readKey().Latest, waitFlag))
 }
 
-// rewrite sometimes ignores the plan, like an administrator without the manager.
+// rewrite usually ignores the plan, like an administrator without the manager. A refusal by the plan would
+// hide the command's own checks.
 func (c *cluster) rewrite(ctx context.Context, s Step) error {
-	flags := pick([]string{" --ignore-plans", ""}, s.Choice)
+	flags := pick([]string{" --ignore-plans", " --ignore-plans", ""}, s.Choice)
 	return c.administer(ctx, "kubectl baokms rewrite "+strings.Join(c.listEncryptedResources(), " ")+flags)
 }
 

@@ -52,7 +52,7 @@ func TestSavedHistoriesAsRoot(t *testing.T) {
 }
 
 func TestRandomHistoriesAsRoot(t *testing.T) {
-	seed := uint64(rand.Uint32())
+	seed := uint64(rand.Uint32()) * robustness.SeedsPerCycle
 	if *firstSeed != "random" {
 		var err error
 		if seed, err = strconv.ParseUint(*firstSeed, 10, 64); err != nil {
