@@ -23,6 +23,15 @@ const (
 	Talos     = "talos"
 )
 
+// FormatInstanceName returns the name of a cluster, followed by the number of its key after a key migration.
+// instance is Bundle.Instance.
+func FormatInstanceName(cluster string, instance int) string {
+	if instance > 1 {
+		return fmt.Sprintf("%s-key%d", cluster, instance)
+	}
+	return cluster
+}
+
 // Names of files in a bundle.
 const (
 	ConfigFile   = "config.yaml"
@@ -30,7 +39,7 @@ const (
 	TmpfilesFile = "tmpfiles.conf"
 	// KubeadmFile holds the apiServer section of a v1beta4 ClusterConfiguration.
 	KubeadmFile = "kubeadm-apiserver.yaml"
-	// MarkerPrefix and the cluster's name form the name of a file that KubeadmFile mounts, so that the
+	// MarkerPrefix and FormatInstanceName form the name of a file that KubeadmFile mounts, so that the
 	// API server does not start on a node with another cluster's bundle. A key migration changes the name.
 	MarkerPrefix = "cluster-"
 	// RancherFile is the drop-in that holds the same settings for k3s or RKE2.

@@ -92,6 +92,8 @@ func (i *installer) switchAPIServer(ctx context.Context, from, to transition.Lay
 	})
 	if err == nil && restarts {
 		err = i.writeSettings(settings)
+	} else if err == nil {
+		err = i.restoreEarlierMarker()
 	}
 	if err != nil {
 		return errors.Join(err, restoreBackups(i.changedPaths()...))

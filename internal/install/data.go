@@ -143,6 +143,9 @@ var errCleanupDeclined = errors.New("the cleanup was declined")
 // finishInstallation removes residue from the members that this node uses, and verifies them and the
 // health of the cluster.
 func (i *installer) finishInstallation(ctx context.Context, o observation) (err error) {
+	if err := i.restoreEarlierMarker(); err != nil {
+		return err
+	}
 	etcd, isEtcd := i.datastore.(*etcdClient)
 	if !isEtcd {
 		return i.finishOnKine(ctx, o)

@@ -37,3 +37,37 @@ func TestProviderOnAnotherSocketIsNotReplaced(t *testing.T) {
 	i := &installer{Options: Options{DryRun: true, Log: func(string) {}}, spec: s}
 	g.Expect(i.installProvider(t.Context())).To(gomega.MatchError(gomega.ContainSubstring("/custom.sock")))
 }
+
+func TestOnlyTheMarkerOfAnEarlierKeyIsRestored(t *testing.T) {
+	for required, want := range map[string]bool{
+		"cluster-prod": true, "cluster-prod-key2": true, "cluster-prod-key4": false, "cluster-prod-b": false,
+	} {
+		g, dir := gomega.NewWithT(t), t.TempDir()
+		s := newTestSpec(func(b *bundle.Bundle) {
+			b.Cluster, b.Instance = "prod", 3
+			b.Files = append(b.Files, bundle.File{Name: "cluster-prod-key3", Target: filepath.Join(dir, "cluster-prod-key3"), Mode: 0o644})
+		})
+		path := filepath.Join(dir, required)
+		g.Expect(os.Mkdir(path, 0o700)).To(gomega.Succeed()) // a container runtime's placeholder
+		i := &installer{Options: Options{Log: func(string) {}}, spec: s, apiServer: &apiServer{markerPath: path}}
+		g.Expect(i.restoreEarlierMarker()).To(gomega.Succeed())
+		g.Expect(os.Stat(path)).To(gomega.HaveField("IsDir()", !want), required)
+
+		i.result.Changed = false
+		g.Expect(i.restoreEarlierMarker()).To(gomega.Succeed())
+		g.Expect(i.result.Changed).To(gomega.BeFalse(), required)
+	}
+}
+
+func TestFailedUpdateOfLostFileIsNotKeptAsAnEdit(t *testing.T) {
+	g := gomega.NewWithT(t)
+	current := bundle.File{Name: "client.pem", Target: filepath.Join(t.TempDir(), "lost", "client.pem"), Mode: 0o600, Content: []byte("current")}
+	revoked := current
+	revoked.Content = []byte("revoked")
+	i := &installer{saved: &bundle.Bundle{Files: []bundle.File{current}}}
+	g.Expect(i.writeProviderFile(revoked)).To(gomega.Succeed())
+	g.Expect(os.ReadFile(current.Target)).To(gomega.Equal(revoked.Content))
+
+	g.Expect(restoreBackups(current.Target)).To(gomega.Succeed())
+	g.Expect(os.ReadFile(current.Target)).To(gomega.Equal(current.Content))
+}

@@ -59,7 +59,7 @@ func (k *kubeadm) readAPIServer() (*apiServer, error) {
 	switch {
 	case err == nil:
 		return &apiServer{
-			configPath: m.hostPath(configFlag), hasSettings: k.settings.isAppliedTo(m),
+			configPath: m.hostPath(configFlag), hasSettings: k.settings.isAppliedTo(m), markerPath: m.volumePath(markerVolume),
 			localAddress: m.localAddress(), advertiseAddress: m.advertiseAddress(),
 			etcdOverrides: strings.Join(m.flagValues("etcd-servers-overrides"), ","), groups: m.listGroups(),
 		}, nil

@@ -115,13 +115,21 @@ func (m *manifest) hostPath(flag string) string {
 		if err != nil || !filepath.IsLocal(relative) || len(mount.MountPath) < longest {
 			continue
 		}
-		for _, v := range m.pod.Volumes {
-			if v.Name == mount.Name && v.HostPath != nil {
-				resolved, longest = filepath.Join(v.HostPath.Path, mount.SubPath, relative), len(mount.MountPath)
-			}
+		if source := m.volumePath(mount.Name); source != "" {
+			resolved, longest = filepath.Join(source, mount.SubPath, relative), len(mount.MountPath)
 		}
 	}
 	return resolved
+}
+
+// volumePath returns the host path of a volume, or "" if there is none.
+func (m *manifest) volumePath(name string) string {
+	for _, v := range m.pod.Volumes {
+		if v.Name == name && v.HostPath != nil {
+			return v.HostPath.Path
+		}
+	}
+	return ""
 }
 
 func (m *manifest) port() string { return cmp.Or(m.flag("secure-port"), "6443") }

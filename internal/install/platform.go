@@ -61,6 +61,8 @@ type apiServer struct {
 	configPath string
 	// hasSettings is true if the API server reloads the installer's file and can reach the socket.
 	hasSettings bool
+	// markerPath is the file of markerVolume, or empty if the API server has no such volume.
+	markerPath string
 	// localAddress is a host:port that cannot lead to another node, as advertiseAddress can.
 	localAddress, advertiseAddress string
 	// etcdOverrides is the value of --etcd-servers-overrides.

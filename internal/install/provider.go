@@ -115,6 +115,25 @@ func (i *installer) installMarker() error {
 	return i.installFile(marker, writeFile)
 }
 
+// restoreEarlierMarker replaces the lost marker of an earlier key, which an API server from before a key
+// migration still mounts. The API server can then start, so its EncryptionConfiguration must be a verified one.
+func (i *installer) restoreEarlierMarker() error {
+	n := slices.IndexFunc(i.spec.Files, isMarker)
+	if n < 0 {
+		return nil
+	}
+	marker := i.spec.Files[n]
+	for instance := 1; instance < i.spec.Instance; instance++ {
+		marker.Target = filepath.Join(filepath.Dir(marker.Target), bundle.MarkerPrefix+bundle.FormatInstanceName(i.spec.Cluster, instance))
+		if info, err := os.Lstat(marker.Target); marker.Target != i.apiServer.markerPath || err == nil && !info.IsDir() {
+			continue
+		}
+		// removePlaceholders explains the directory.
+		return i.applyChange("Write "+marker.Target, func() error { return cmp.Or(removeFile(marker.Target), writeFile(marker)) })
+	}
+	return nil
+}
+
 // removePlaceholders removes the empty directories that a container runtime creates in place of a
 // mounted file, if that file is missing when a container restarts.
 func (i *installer) removePlaceholders() error {
@@ -272,7 +291,7 @@ func (i *installer) configureAndStartProvider(ctx context.Context, files []bundl
 		return err
 	}
 	for _, f := range files {
-		if err := i.installFile(f, writeWithBackup); err != nil {
+		if err := i.installFile(f, i.writeProviderFile); err != nil {
 			return err
 		}
 	}
@@ -360,7 +379,22 @@ func (i *installer) writeServiceFile(restart bool) (err error) {
 	if err != nil || isInstalled(file) {
 		return err
 	}
-	return writeWithBackup(file)
+	return i.writeProviderFile(file)
+}
+
+// writeProviderFile is like writeWithBackup, but takes the backup of a lost file from the saved bundle. A
+// failed update would otherwise leave its own version, which later runs would keep as a local edit.
+func (i *installer) writeProviderFile(f bundle.File) error {
+	if i.saved != nil && !exists(f.Target) {
+		if previous := i.saved.File(f.Name); previous != nil && previous.Target == f.Target && previous.Source == "" {
+			backup := *previous
+			backup.Target = backupPath(f.Target)
+			if err := writeFile(backup); err != nil {
+				return err
+			}
+		}
+	}
+	return writeWithBackup(f)
 }
 
 // readSocketTime returns when the provider created its socket, or the zero time.

@@ -384,10 +384,7 @@ func (o *Options) addresses() config.StringList { return strings.Split(o.Address
 // instanceName returns the default name of the provider, its key and the output directory. A plain
 // number would conflict with the provider's names in additional resource groups.
 func (o *Options) instanceName() string {
-	if o.isKeyMigration() {
-		return o.Name + "-key" + strconv.Itoa(int(o.instance))
-	}
-	return o.Name
+	return bundle.FormatInstanceName(o.Name, int(o.instance))
 }
 
 // issuesCertificates reports whether init acts as the nodes' CA.
