@@ -45,7 +45,7 @@ var actions = map[string]action{
 
 	"rotate":                   {perform: (*cluster).rotate},
 	"await-rotation":           {perform: (*cluster).awaitRotation, isCommand: true},
-	"rewrite":                  {perform: (*cluster).rewrite, isCommand: true, usesChoice: true},
+	"rewrite":                  {perform: (*cluster).rewrite, isCommand: true},
 	"raise-encryption-minimum": {perform: (*cluster).raiseEncryptionMinimum},
 	"plan-retirement":          {perform: (*cluster).planRetirement, isCommand: true},
 	"apply-retirement":         {perform: (*cluster).applyRetirement, isCommand: true, usesNode: true, slips: []Slip{Outdated}},

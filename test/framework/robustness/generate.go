@@ -79,9 +79,10 @@ var accidents = [...][]Step{
 }
 
 // reactions lists what an administrator tries when something looks wrong, before following any advice.
+// A rewrite always follows, because it takes seconds and can damage every object.
 var reactions = []episode{
 	{50, sequence("install")},
-	{70, sequence("rewrite")},
+	{100, sequence("rewrite")},
 	{60, sequence("reset-provider")},
 	{30, sequence("restart-api-server")},
 	{10, sequence("install-all")},

@@ -65,11 +65,15 @@ func (c *cluster) awaitRotation(ctx context.Context, _ Step) error {
 	return c.administer(ctx, fmt.Sprint("kubectl baokms status --wait-for-version ", c.readKey().Latest, waitFlag))
 }
 
-// rewrite usually ignores the plan, like an administrator without the manager. A refusal by the plan would
-// hide the command's own checks.
-func (c *cluster) rewrite(ctx context.Context, s Step) error {
-	flags := pick([]string{" --ignore-plans", " --ignore-plans", ""}, s.Choice)
-	return c.administer(ctx, "kubectl baokms rewrite "+strings.Join(c.listEncryptedResources(), " ")+flags)
+// rewrite overrides a refusal by the plan, as its message offers. That refusal would hide the command's own
+// checks, which are the only ones without the manager.
+func (c *cluster) rewrite(ctx context.Context, _ Step) error {
+	const override = " --ignore-plans"
+	command := "kubectl baokms rewrite " + strings.Join(c.listEncryptedResources(), " ")
+	if r := c.workstation.run(ctx, nil, command); r.exitCode == 0 || !strings.Contains(r.output, override) {
+		return r.check()
+	}
+	return c.administer(ctx, command+override)
 }
 
 func (c *cluster) raiseEncryptionMinimum(ctx context.Context, _ Step) error {

@@ -23,12 +23,12 @@ func (c *cluster) isInstalled(ctx context.Context) bool {
 	})
 }
 
-// diagnose runs status, doctor on each member, and evidence. Each names what only the others can check, so
-// they form one verdict.
+// diagnose runs status, doctor on each member as in docs/troubleshoot.md, and evidence. Each names what only the
+// others can check, so they form one verdict.
 func (c *cluster) diagnose(ctx context.Context) []answer {
 	answers := []answer{{result: c.workstation.run(ctx, nil, "kubectl baokms status --request-timeout 10s")}}
 	for _, h := range c.listMembers() {
-		answers = append(answers, answer{h, h.run(ctx, nil, c.current.selectProvider()+asProviderUser+"bao-kms-provider doctor")})
+		answers = append(answers, answer{h, h.run(ctx, nil, c.current.selectProvider()+asProviderUser+"bao-kms-provider doctor --encryption-config "+encryptionConfigPath)})
 	}
 	// Older revisions and free pages do not decide whether the current values are safe.
 	h := c.listMembers()[0]
