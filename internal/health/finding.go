@@ -110,7 +110,8 @@ var descriptions = []description{
 		unusedAdvice + "; if the provider is not installed yet, follow docs/quick-start.md"},
 	{ReasonReloadFails, report.Fail, "the API server fails to reload its EncryptionConfiguration{on}, so it might not work after a restart",
 		"do not restart kube-apiserver; find the cause in its log, and correct or revert the file; " +
-			"after a revert, allow four minutes for this to clear"},
+			"after a revert, allow four minutes for this to clear; only if the log reports a missing file that is back in a " +
+			"re-created directory, restart the container, which still mounts the deleted one"},
 	{ReasonConfigurationNotLoaded, report.Fail, "the API server has loaded a different EncryptionConfiguration{on}",
 		"allow a minute for an automatic reload; otherwise check --encryption-provider-config and the kube-apiserver log"},
 	{ReasonConfigurationsDiffer, report.Fail, "the API servers have loaded different EncryptionConfigurations",

@@ -76,6 +76,7 @@ var skills = []skill{
 		}},
 	{"add an old provider", regexp.MustCompile(`(\w+) \(\d+ with k8s:enc:kms:v2:(` + clusterName + `(?:-key(\d+))?[^:]*):\).*#restore-an-older-backup`),
 		(*cluster).addOldProvider},
+	{"mount a directory again", regexp.MustCompile(`back in a re-created directory, restart the container`), (*cluster).remountConfiguration},
 	{"delete a Node", regexp.MustCompile(`kubectl delete node (cp-\d+)`),
 		func(c *cluster, ctx context.Context, _ *host, match []string) error {
 			if c.findHost(match[1]) != nil {
@@ -141,6 +142,20 @@ func (c *cluster) copyState(ctx context.Context, h *host, _ []string) error {
 		}
 	}
 	return errImpossible
+}
+
+// remountConfiguration restarts the API servers that do not see their node's EncryptionConfiguration.
+func (c *cluster) remountConfiguration(ctx context.Context, _ *host, _ []string) error {
+	err := errImpossible
+	for _, h := range c.listMembers() {
+		isStale := h.execute(ctx, nil, fmt.Sprintf(`pid=$(systemctl show --value --property MainPID kube-apiserver)
+			[ -e %[1]s ] && [ $pid != 0 ] && [ ! -e /proc/$pid/root%[1]s ]`, encryptionConfigPath)).exitCode == 0
+		if isStale {
+			err = h.run(ctx, nil, "systemctl restart kube-apiserver").check()
+			h.waitForAPIServer(ctx)
+		}
+	}
+	return err
 }
 
 // parseInstance takes the digits in the name of a provider or its key. The first provider has none.
