@@ -161,8 +161,6 @@ func (k *TransitKey) describeComparison() string {
 	return "Compared version numbers only, which cannot detect a re-created key."
 }
 
-const lostVersionHint = "If no snapshot has the version, follow docs/lost-key-version.md."
-
 // checkVersion returns an empty reason if the metadata shows no obstacle to decrypting n.
 func (k *TransitKey) checkVersion(n retirement.ScanNeed) (reason, message string) {
 	version := int(n.TransitVersion)
@@ -175,7 +173,7 @@ func (k *TransitKey) checkVersion(n retirement.ScanNeed) (reason, message string
 	switch obstacle := health.FindObstacle(report.Key{KeyIDHash: n.KeyIDHash, TransitVersion: version}, metadata, []report.Snapshot{known}); {
 	case obstacle == health.ReasonVersionReplaced:
 		return KeyReplaced, "the key was re-created or belongs to another cluster. " +
-			"Restore an OpenBao snapshot from the time when these objects were written. " + lostVersionHint
+			"Restore an OpenBao snapshot from the time when these objects were written" + identity.LostVersionHint + "."
 	case obstacle == health.ReasonVersionTrimmed:
 		return KeyTrimmed, fmt.Sprintf("OpenBao no longer has version %d. "+
 			"It exists only in OpenBao snapshots taken before the key was trimmed.", version)
@@ -185,7 +183,7 @@ func (k *TransitKey) checkVersion(n retirement.ScanNeed) (reason, message string
 		return KeyUnusable, k.unusable
 	case obstacle == health.ReasonVersionMissing, k.created != nil && created == 0:
 		return KeyMissing, fmt.Sprintf("the key has no version %d, so it is older than the etcd data. "+
-			"Restore a more recent OpenBao snapshot. "+lostVersionHint, version)
+			"Restore a more recent OpenBao snapshot%s.", version, identity.LostVersionHint)
 	case obstacle == health.ReasonVersionRetired:
 		return KeyRetired, fmt.Sprintf("the reporting node has retired version %d. "+
 			"Run `bao-kms-provider restore-versions` on each node first.", version)

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/baokms/baokms/api/report"
+	"github.com/baokms/baokms/internal/identity"
 )
 
 // Finding is a fault or a warning.
@@ -76,8 +77,6 @@ type description struct {
 }
 
 const (
-	lostVersionAdvice = "; take a snapshot first, because a restore discards every newer key version; " +
-		"if no snapshot has the version, follow docs/lost-key-version.md"
 	unusedAdvice        = "verify that kube-apiserver is running with --encryption-provider-config, and that the file lists the provider"
 	doctorAdvice        = "run doctor on the node, and follow its advice"
 	memoryRestoreAdvice = "set state.retiredBefore to {version} in the provider's configuration, and restart the replicas one at a time"
@@ -89,11 +88,11 @@ const (
 // descriptions lists causes before their effects, which is the order in which to resolve them.
 var descriptions = []description{
 	{ReasonVersionReplaced, report.Fail, "version {version} of another key is needed{on}, so the key was re-created or the data belongs to another cluster",
-		"restore an OpenBao snapshot from the time when the data was written" + lostVersionAdvice},
+		"restore an OpenBao snapshot from the time when the data was written" + identity.LostVersionHint},
 	{ReasonVersionTrimmed, report.Fail, "version {version} is needed{on}, but was trimmed in OpenBao",
-		"restore a newer etcd backup, or an OpenBao snapshot that has both this version and the latest one" + lostVersionAdvice},
+		"restore a newer etcd backup, or an OpenBao snapshot that has both this version and the latest one" + identity.LostVersionHint},
 	{ReasonVersionMissing, report.Fail, "version {version} is needed{on}, but is newer than the key in OpenBao",
-		"restore a more recent OpenBao snapshot" + lostVersionAdvice},
+		"restore a more recent OpenBao snapshot" + identity.LostVersionHint},
 	{ReasonVersionBlocked, report.Fail, "version {version} is needed{on}, but min_decryption_version blocks it",
 		"lower min_decryption_version to {version}"},
 	{ReasonVersionRetired, report.Fail, "version {version} is needed{on}, but the provider has retired it",
@@ -105,7 +104,8 @@ var descriptions = []description{
 		"look up the error class in docs/troubleshoot.md, and check the provider's log"},
 	{ReasonPlaintextWrites, report.Fail, "the API server writes plaintext{on}",
 		"list the kms provider first in the EncryptionConfiguration, then rewrite the objects"},
-	{ReasonProviderNotPolled, report.Fail, "no API server has called the provider for at least three minutes{on}", unusedAdvice},
+	{ReasonProviderNotPolled, report.Fail, "no API server has called the provider for at least three minutes{on}",
+		unusedAdvice + "; if the socket's directory was re-created, run 'kubectl baokms install' on the node"},
 	{ReasonKeyNotLoaded, report.Fail, "the API server's metrics show no key from the provider{on}",
 		unusedAdvice + "; if the provider is not installed yet, follow docs/quick-start.md"},
 	{ReasonReloadFails, report.Fail, "the API server fails to reload its EncryptionConfiguration{on}, so it might not work after a restart",

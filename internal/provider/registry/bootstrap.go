@@ -74,7 +74,7 @@ func (md Metadata) validateRetiredBefore(oldest int, rules Rules) error {
 		return newVersionError(RetiredTooFar, []int{md.Latest},
 			fmt.Sprintf("this is the latest version in OpenBao, so state.retiredBefore %d would retire every version", before),
 			fmt.Sprintf("if version %d used to exist, OpenBao was restored from an older backup and you must "+
-				"restore the key with all its versions; otherwise set state.retiredBefore to %d or lower", before, inUse))
+				"restore the key with all its versions; otherwise set state.retiredBefore to %d or lower", before, inUse)+identity.RestoreHint)
 	}
 	if before > inUse {
 		return newVersionError(RetiredTooFar, []int{inUse},

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/baokms/baokms/internal/identity"
 	"github.com/baokms/baokms/internal/provider/problem"
 )
 
@@ -117,10 +118,6 @@ func (r *Registry) Validate(md Metadata, rules Rules) error {
 	return nil
 }
 
-// LostVersionHint ends every remedy that asks for a key version to be restored. It names the guide
-// without its directory, because node reports contain no paths.
-const LostVersionHint = "; if no backup has the version, follow the guide lost-key-version.md"
-
 // restoreRemedy completes nextStep, which asks for a version to be restored. It adds a warning in
 // memory mode, where a restart would hide the problem.
 func (rules Rules) restoreRemedy(nextStep string) string {
@@ -128,14 +125,14 @@ func (rules Rules) restoreRemedy(nextStep string) string {
 		nextStep += "; do not restart this provider until then, because it would adopt the current key and lose " +
 			"its record of the version"
 	}
-	return nextStep + LostVersionHint
+	return nextStep + identity.LostVersionHint
 }
 
 // blockedVersionRemedy returns the remedy for VersionsBlocked. blocked is in ascending order. OpenBao
 // rejects a min_decryption_version below min_available_version, and never lowers the latter.
 func (rules Rules) blockedVersionRemedy(md Metadata, blocked []int) string {
 	remedy := "a trim cannot be undone, so if data needs the version, restore an OpenBao snapshot that has both it " +
-		"and the latest version"
+		"and the latest version" + identity.RestoreHint
 	if i := slices.IndexFunc(blocked, func(v int) bool { return v >= md.MinAvailable }); i >= 0 {
 		remedy = fmt.Sprint("lower min_decryption_version to ", blocked[i])
 	}

@@ -8,7 +8,6 @@ import (
 	"github.com/baokms/baokms/internal/identity"
 	"github.com/baokms/baokms/internal/provider/fault"
 	"github.com/baokms/baokms/internal/provider/problem"
-	"github.com/baokms/baokms/internal/provider/registry"
 )
 
 // Reason is a stable code that explains why the provider is unhealthy. Only the constants below are
@@ -51,7 +50,7 @@ const (
 	checkNetwork        = "check connectivity, DNS resolution and the TLS certificate for openbao.address from this node"
 	restoreStateFiles   = "restore the state file and the checkpoint of this node's newest generation; " + seeProbeLog
 	repairStateStorage  = "repair the storage of the state directory; the provider retries the save at each probe"
-	restoreKeyInOpenBao = "restore the original Transit key with all its versions" + registry.LostVersionHint
+	restoreKeyInOpenBao = "restore the original Transit key with all its versions" + identity.LostVersionHint
 
 	// ReportDefect is the remedy for internal errors.
 	ReportDefect = "restart the provider and report a bug"
@@ -94,7 +93,7 @@ var reasonMessages = map[Reason]struct{ summary, nextStep string }{
 	PinMismatch: {
 		summary: "the Transit key in OpenBao is not the key that the configuration pins",
 		nextStep: "restore OpenBao from a snapshot that contains the original key, or correct openbao.address; " +
-			"pin the key again only if the change was intended (docs/troubleshoot.md)",
+			"pin the key again only if the change was intended (docs/troubleshoot.md)" + identity.RestoreHint,
 	},
 	IdentityDrift: {
 		summary:  "a version that this node retains is missing from OpenBao or has a different creation time",

@@ -121,7 +121,7 @@ func (w *Watcher) checkEvidence(md registry.Metadata) error {
 		return problem.New(string(status.VersionRollback), needed+", which is available again but not active yet", "wait for the promotion")
 	case version > md.Latest:
 		return problem.New(string(status.VersionRollback), fmt.Sprintf("%s, but the latest version in OpenBao is %d", needed, md.Latest),
-			"restore an OpenBao snapshot that contains the version, and do not rotate the key until then"+registry.LostVersionHint)
+			"restore an OpenBao snapshot that contains the version, and do not rotate the key until then"+identity.LostVersionHint)
 	}
 	return problem.New(string(status.IdentityDrift), needed+" with a different key_id than this node derives",
 		status.KeyMismatchProblem().NextStep+"; to recover from a mistyped identity, see docs/migrate-key.md")

@@ -11,7 +11,7 @@ import (
 const (
 	transitType = "transit"
 	restoreFix  = "check that openbao.address and openbao.namespace name the right server, or restore OpenBao from a snapshot; " +
-		"a new key cannot decrypt the cluster's data"
+		"a new key cannot decrypt the cluster's data" + identity.RestoreHint
 )
 
 // KeyDecision is the outcome of comparing the directory's record with the key in OpenBao.

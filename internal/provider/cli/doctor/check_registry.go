@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/baokms/baokms/api/report"
+	"github.com/baokms/baokms/internal/identity"
 	"github.com/baokms/baokms/internal/provider/problem"
 	"github.com/baokms/baokms/internal/provider/registry"
 	"github.com/baokms/baokms/internal/provider/status"
@@ -323,7 +324,7 @@ func checkKeyIDs(_ context.Context, e *checkEnv) report.Check {
 		return newFailure(reasonKeyIDDiffers,
 			"the key_id derived from the creation time in OpenBao does not match the state file for Transit "+
 				formatVersions(remoteMismatches),
-			"the key was replaced; restore the original key in OpenBao"+registry.LostVersionHint)
+			"the key was replaced; restore the original key in OpenBao"+identity.LostVersionHint)
 	case e.key == nil:
 		return newPass("checked against local state only: the creation times were not read from OpenBao")
 	}

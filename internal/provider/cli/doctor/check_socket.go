@@ -186,7 +186,7 @@ func (e *checkEnv) checkInMemoryConsistency() report.Check {
 		return newFailure(reasonStatusInconsistent,
 			"the running provider's key_id does not match any version of the configured Transit key",
 			"read the key from the active OpenBao node: if the newest version is missing, restore the "+
-				"key before restarting the provider; otherwise restart the provider with this configuration file")
+				"key before restarting the provider; otherwise restart the provider with this configuration file"+identity.RestoreHint)
 	}
 	return newPass(fmt.Sprintf("the running provider serves Transit version %d", served.TransitVersion))
 }

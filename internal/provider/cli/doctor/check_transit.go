@@ -53,7 +53,7 @@ func (e *checkEnv) diagnoseKeyReadError(err error) report.Check {
 	case errors.Is(err, openbao.ErrNoMount):
 		f.NextStep += e.missingMountAdvice()
 	case e.isKeyInUse():
-		f.NextStep = "correct transit.keyName, or restore the key from an OpenBao backup; never re-create the key"
+		f.NextStep = "correct transit.keyName, or restore the key from an OpenBao backup; never re-create the key" + identity.RestoreHint
 	}
 	return f
 }
@@ -79,7 +79,7 @@ func (e *checkEnv) missingMountAdvice() string {
 	if !e.isKeyInUse() {
 		return ", or enable the Transit engine at that path"
 	}
-	return "; if the mount was deleted, restore OpenBao from a backup and never re-create the key"
+	return "; if the mount was deleted, restore OpenBao from a backup and never re-create the key" + identity.RestoreHint
 }
 
 // chooseRemedy returns the remedy for a profile violation, which depends on whether the key may
@@ -91,7 +91,7 @@ func (e *checkEnv) chooseRemedy(v transit.ProfileViolation) string {
 	const caution = "do not change keyLineageId or state.path while encrypted data exists"
 	if v.Mutability == transit.Immutable {
 		return "this node previously used a different key: restore the original key in OpenBao, or correct " +
-			"transit.mountPath and transit.keyName; " + caution
+			"transit.mountPath and transit.keyName; " + caution + identity.RestoreHint
 	}
 	return "no encrypted data is lost: keep the key, set migration.allowExportableKey and migrate to a new key (docs/migrate-key.md); " + caution
 }
@@ -213,7 +213,7 @@ func (e *checkEnv) compareEndpoints(ctx context.Context, message string) report.
 	if len(findings) > 0 {
 		slices.Sort(findings)
 		return newFailure(reasonEndpointUnverified, "some endpoints failed key verification: "+strings.Join(findings, "; "),
-			"remove servers that are not members of the cluster from openbao.address, or restore the original key")
+			"remove servers that are not members of the cluster from openbao.address, or restore the original key"+identity.RestoreHint)
 	}
 	return newPass(message)
 }
