@@ -131,7 +131,8 @@ func (i *installer) checkEarlierProvider(ctx context.Context, earlier config.Ins
 	const guide = "docs/migrate-key.md#restore-an-older-backup"
 	if !isSocketListening(ctx, earlier.SocketPath()) {
 		return refuse("the API server needs the earlier provider %[1]s again, but nothing listens on %[2]s; run "+
-			"'systemctl enable --now %[1]s' on every node and repeat this command; if a node lacks that provider, see %[3]s",
+			"'systemctl enable --now %[1]s' on every node, or restart it if it is running, and repeat this command; "+
+			"if a node lacks that provider, see %[3]s",
 			earlier.Name(), earlier.SocketPath(), guide)
 	}
 	diagnose := func(ctx context.Context) error {

@@ -276,7 +276,11 @@ func (i *installer) createUserAndDirectories(ctx context.Context, files []bundle
 		if err := runCommand(ctx, "systemd-sysusers", i.spec.File(bundle.SysusersFile).Target); err != nil {
 			return err
 		}
-		return runCommand(ctx, "systemd-tmpfiles", "--create", i.spec.File(bundle.TmpfilesFile).Target)
+		args := []string{"--create", i.spec.File(bundle.TmpfilesFile).Target}
+		if i.spec.Instance > 1 && !exists(filepath.Dir(i.spec.socketPath)) {
+			args = append(args, "openbao-kms.conf") // the first provider's file defines the shared directories
+		}
+		return runCommand(ctx, "systemd-tmpfiles", args...)
 	})
 }
 

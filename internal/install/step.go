@@ -14,12 +14,18 @@ import (
 // to take the Lease, after which the step must be decided again.
 func (i *installer) prepareStep(ctx context.Context, o observation, step transition.Step) (isFresh bool, err error) {
 	isRepair := step.Action == transition.Repair || o.Current == nil
+	isUnreadable := step.Action == transition.Wait && len(step.Objects) > 0
+	if !isRepair && !isUnreadable {
+		if err := i.checkMounts(ctx, o); err != nil {
+			return false, err
+		}
+	}
 	// A file that the running API server has yet to load could be invalid, and is not overwritten.
 	needsAPIServer := !isRepair && (step.Action != transition.AddKeys || o.local.err == nil)
 	if needsAPIServer && !o.isSettled() && !i.isPredicting() {
 		return false, i.waitUntilSettled(ctx, o)
 	}
-	if isUnreadable := step.Action == transition.Wait && len(step.Objects) > 0; !isRepair && !isUnreadable {
+	if !isRepair && !isUnreadable {
 		if err := i.predictStep(ctx, o, step); err != nil {
 			return false, err
 		}

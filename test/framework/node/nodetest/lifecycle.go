@@ -81,6 +81,14 @@ func RunRepairs(t *testing.T) {
 	AssertContains(t, c.run(install), installationIsComplete)
 	c.assertRestartedServersRead(canary)
 
+	// A running API server keeps its mounts, and logs no error about a directory that was only moved.
+	h.Run(t, "mv /etc/kubernetes/openbao-kms /root/moved; rm -r /run/openbao-kms")
+	const restart = "pkill -x kube-apiserver"
+	AssertContains(t, c.run(install+" || test $? = 4"), "/etc/kubernetes/openbao-kms and /run/openbao-kms", restart)
+	h.Run(t, restart)
+	AssertContains(t, c.run(install), installationIsComplete)
+	c.assertRestartedServersRead(canary)
+
 	// An edit must neither block a new bundle, nor be mistaken for its goal.
 	h.Run(t, "echo '# an edit' >> /etc/kubernetes/openbao-kms/encryption-config.yaml")
 	c.addConfigMaps()
