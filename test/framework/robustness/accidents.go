@@ -56,7 +56,7 @@ func (c *cluster) removeDirectory(ctx context.Context, h *host, dir string) erro
 
 func (c *cluster) loseDirectory(ctx context.Context, s Step) error {
 	return c.removeDirectory(ctx, pick(c.hosts, s.Node), pick([]string{
-		"/var/lib/openbao-kms", "/etc/openbao-kms" + c.current.suffix(), "/etc/kubernetes/openbao-kms", "/var/lib/baokms-install",
+		"/var/lib/openbao-kms", "/etc/openbao-kms" + c.current.suffix(), "/etc/kubernetes/openbao-kms", "/var/lib/baokms-install", "/run/openbao-kms",
 	}, s.Choice))
 }
 

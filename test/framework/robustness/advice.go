@@ -34,15 +34,26 @@ type skill struct {
 	perform func(c *cluster, ctx context.Context, h *host, match []string) error
 }
 
+// These texts are part of the product's advice.
+const (
+	restoreGuide    = "follow 'Restore OpenBao'"
+	replaceCAAdvice = "replace the client CA again"
+)
+
 // skills is ordered with causes before their effects.
 var skills = []skill{
-	{"restore OpenBao", regexp.MustCompile(`(?i)restore (the (original )?(Transit )?key|an? [^.;]*snapshot|OpenBao from)`),
-		func(c *cluster, ctx context.Context, _ *host, _ []string) error { return c.rescueOpenBao(ctx) }},
+	{"restore OpenBao", regexp.MustCompile(`(?i)restore (the (original )?(Transit )?key|an? [^.;]*snapshot|OpenBao from)(.*?` + restoreGuide + `)?`),
+		func(c *cluster, ctx context.Context, _ *host, match []string) error {
+			if err := c.rescueOpenBao(ctx); err != nil || !strings.HasSuffix(match[0], restoreGuide) {
+				return err
+			}
+			return c.admitNodesAgain(ctx)
+		}},
 	{"create the old role", regexp.MustCompile(`earlier provider bao-kms-provider-?(\d*) again, .*run 'kubectl baokms init' in its directory`),
 		func(c *cluster, ctx context.Context, _ *host, match []string) error {
 			return c.administer(ctx, parseInstance(match[1]).initCommand()+" --nodes "+c.listHostNames())
 		}},
-	{"replace the CA", regexp.MustCompile(`replace the client CA again`),
+	{"replace the CA", regexp.MustCompile(replaceCAAdvice),
 		func(c *cluster, ctx context.Context, _ *host, _ []string) error {
 			return c.runInitFirst(ctx, c.discardCA())
 		}},
@@ -76,7 +87,11 @@ var skills = []skill{
 		}},
 	{"add an old provider", regexp.MustCompile(`(\w+) \(\d+ with k8s:enc:kms:v2:(` + clusterName + `(?:-key(\d+))?[^:]*):\).*#restore-an-older-backup`),
 		(*cluster).addOldProvider},
-	{"mount a directory again", regexp.MustCompile(`back in a re-created directory, restart the container`), (*cluster).remountConfiguration},
+	{"mount a directory again", regexp.MustCompile(`restart its container with '([^']*)'`),
+		func(_ *cluster, ctx context.Context, h *host, match []string) error {
+			defer h.waitForAPIServer(ctx)
+			return h.run(ctx, nil, match[1]).check()
+		}},
 	{"delete a Node", regexp.MustCompile(`kubectl delete node (cp-\d+)`),
 		func(c *cluster, ctx context.Context, _ *host, match []string) error {
 			if c.findHost(match[1]) != nil {
@@ -144,19 +159,21 @@ func (c *cluster) copyState(ctx context.Context, h *host, _ []string) error {
 	return errImpossible
 }
 
-// remountConfiguration restarts the API servers that do not see their node's EncryptionConfiguration.
-func (c *cluster) remountConfiguration(ctx context.Context, _ *host, _ []string) error {
-	err := errImpossible
-	for _, h := range c.listMembers() {
-		isStale := h.execute(ctx, nil, fmt.Sprintf(`pid=$(systemctl show --value --property MainPID kube-apiserver)
-			[ -e %[1]s ] && [ $pid != 0 ] && [ ! -e /proc/$pid/root%[1]s ]`, encryptionConfigPath)).exitCode == 0
-		if isStale {
-			err = h.run(ctx, nil, "systemctl restart kube-apiserver").check()
-			h.waitForAPIServer(ctx)
-		}
+// admitNodesAgain follows "Restore OpenBao" in docs/install/maintain.md. Only the administrator who has read
+// that section treats these steps as part of the restore.
+func (c *cluster) admitNodesAgain(ctx context.Context) error {
+	c.unfinishedInit = slices.Insert(c.unfinishedInit, 0, "--nodes "+c.listHostNames())
+	if r := c.finishInit(ctx); !strings.Contains(r.unwrapLines(), replaceCAAdvice) {
+		return r.check()
 	}
-	return err
+	if err := c.runInitFirst(ctx, c.discardCA()+" --nodes "+c.listHostNames()); err != nil {
+		return err
+	}
+	return c.installAll(ctx, Step{})
 }
+
+// unwrapLines returns the output with single spaces between its words.
+func (r result) unwrapLines() string { return strings.Join(strings.Fields(r.output), " ") }
 
 // parseInstance takes the digits in the name of a provider or its key. The first provider has none.
 func parseInstance(digits string) instance {
@@ -171,7 +188,8 @@ func (c *cluster) startProvider(ctx context.Context, earlier instance) (err erro
 		if h.readFile("/etc/openbao-kms"+earlier.suffix()+"/config.yaml") == nil {
 			err = errors.Join(err, c.installProviderFiles(ctx, h, earlier))
 		}
-		err = errors.Join(err, h.run(ctx, nil, "systemctl enable --now bao-kms-provider"+earlier.suffix()).check())
+		err = errors.Join(err, h.run(ctx, nil, fmt.Sprintf(`[ -S /run/openbao-kms/kms%[1]s.sock ] || systemctl try-restart bao-kms-provider%[1]s
+			systemctl enable --now bao-kms-provider%[1]s`, earlier.suffix())).check())
 	}
 	return err
 }
@@ -269,7 +287,7 @@ func (r recovery) advance(ctx context.Context) (isPositive bool) {
 func (r recovery) followAdvice(ctx context.Context, answers []answer) bool {
 	for _, s := range skills {
 		for _, a := range answers {
-			match := s.advice.FindStringSubmatch(strings.Join(strings.Fields(a.output), " "))
+			match := s.advice.FindStringSubmatch(a.unwrapLines())
 			if a.exitCode != 0 && match != nil && r.takeOnce(s.name, match[0], func() error { return s.perform(r.cluster, ctx, a.host, match) }) {
 				return true
 			}
