@@ -6,6 +6,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"testing"
 
 	"github.com/baokms/baokms/internal/testutil/must"
@@ -14,7 +15,7 @@ import (
 
 // startContainer starts a process that looks like an API server on port 1. Like a container, it sees dir only
 // through a mount.
-func startContainer(t *testing.T, dir string, unshareFlags ...string) {
+func startContainer(t *testing.T, dir string, unshareFlags ...string) (pid string) {
 	t.Helper()
 	const script = `mount --bind "$1" "$2"; mount -t tmpfs tmpfs "${1%/*}"; mkdir "$1"; mount --bind "$2" "$1"
 		exec -a kube-apiserver bash -c 'echo; read' --secure-port=1`
@@ -28,6 +29,7 @@ func startContainer(t *testing.T, dir string, unshareFlags ...string) {
 	t.Cleanup(func() { _ = cmd.Wait() })
 	_, err = bufio.NewReader(stdout).ReadString('\n')
 	must.Succeed(t, err)
+	return strconv.Itoa(cmd.Process.Pid)
 }
 
 func TestFindStaleMountsAsRoot(t *testing.T) {
@@ -42,6 +44,7 @@ func TestFindStaleMountsAsRoot(t *testing.T) {
 		{name: "missing", change: "rmdir config", address: address},
 		{name: "deleted and re-created", change: "rmdir config; mkdir config", address: address, isStale: true},
 		{name: "moved and re-created", change: "mv config old; mkdir config", address: address, isStale: true},
+		{name: "IPv6", change: "rmdir config; mkdir config", address: "[::1]:1", isStale: true},
 		{name: "moved back", change: "mv config old; mv old config", address: address},
 		{name: "another port", change: "rmdir config; mkdir config", address: "127.0.0.1:2"},
 		{name: "another network", change: "rmdir config; mkdir config", address: address, unshareFlags: []string{"--net"}},
@@ -49,7 +52,7 @@ func TestFindStaleMountsAsRoot(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			dir := filepath.Join(t.TempDir(), "config")
 			must.Succeed(t, os.Mkdir(dir, 0o700))
-			startContainer(t, dir, tt.unshareFlags...)
+			wantPID := startContainer(t, dir, tt.unshareFlags...)
 			change := exec.CommandContext(t.Context(), "sh", "-ec", tt.change)
 			change.Dir = filepath.Dir(dir)
 			must.Succeed(t, change.Run())
@@ -57,8 +60,8 @@ func TestFindStaleMountsAsRoot(t *testing.T) {
 			if tt.isStale {
 				want = []string{dir}
 			}
-			if got := findStaleMounts(tt.address, dir, os.TempDir()); !slices.Equal(got, want) {
-				t.Errorf("findStaleMounts() = %q, want %q", got, want)
+			if pid, got := findStaleMounts(tt.address, dir, os.TempDir()); !slices.Equal(got, want) || tt.isStale && pid != wantPID {
+				t.Errorf("findStaleMounts() = %s, %q, want %s, %q", pid, got, wantPID, want)
 			}
 		})
 	}

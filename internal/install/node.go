@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -132,10 +131,6 @@ func (i *installer) prepareNewNode(ctx context.Context) (err error) {
 	}
 	if err := i.spec.checkResourceNames(); err != nil {
 		return err
-	}
-	if i.spec.Instance > 1 && !exists(filepath.Dir(i.spec.socketPath)) {
-		return refuse("a bundle from a key migration needs the first provider's directories; install the provider's package, " +
-			"or copy openbao-kms.conf in /etc/sysusers.d and /etc/tmpfiles.d from another control-plane node and reboot")
 	}
 	if err := i.installProvider(ctx); err != nil {
 		return err

@@ -125,12 +125,22 @@ func listAddedProviders(from, to transition.Layout, ownSocket string) (added []c
 	return added
 }
 
+// checkEarlierProviders checks the providers from before a key migration that are in to, but not in from.
+func (i *installer) checkEarlierProviders(ctx context.Context, from, to transition.Layout) error {
+	for _, earlier := range listAddedProviders(from, to, i.spec.socketPath) {
+		if err := i.checkEarlierProvider(ctx, earlier); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // checkEarlierProvider refuses a provider that does not work. The API server would reject a file that lists
 // it on a reload, and would not become ready after a restart.
 func (i *installer) checkEarlierProvider(ctx context.Context, earlier config.Instance) error {
 	const guide = "docs/migrate-key.md#restore-an-older-backup"
 	if !isSocketListening(ctx, earlier.SocketPath()) {
-		return refuse("the API server needs the earlier provider %[1]s again, but nothing listens on %[2]s; run "+
+		return refuse("the API server needs the earlier provider %[1]s, but nothing listens on %[2]s; run "+
 			"'systemctl enable --now %[1]s' on every node, or restart it if it is running, and repeat this command; "+
 			"if a node lacks that provider, see %[3]s",
 			earlier.Name(), earlier.SocketPath(), guide)
@@ -140,7 +150,7 @@ func (i *installer) checkEarlierProvider(ctx context.Context, earlier config.Ins
 		return cmp.Or(err, refuseFailures("doctor --config "+earlier.ConfigPath(), checks))
 	}
 	if err := i.checkProvider(ctx, earlier.SocketPath(), diagnose); err != nil {
-		return fmt.Errorf("the API server needs the earlier provider %s again, but %w\n"+
+		return fmt.Errorf("the API server needs the earlier provider %s, but %w\n"+
 			"If you have deleted its role, run 'kubectl baokms init' in its directory; see %s", earlier.Name(), err, guide)
 	}
 	return nil

@@ -267,6 +267,9 @@ func (i *installer) restoreProviderFiles(ctx context.Context, targets []string) 
 }
 
 func (i *installer) createUserAndDirectories(ctx context.Context, files []bundle.File) error {
+	if err := i.createSharedDirectories(ctx); err != nil {
+		return err
+	}
 	for _, f := range files {
 		if err := i.installFile(f, writeFile); err != nil {
 			return err
@@ -276,11 +279,25 @@ func (i *installer) createUserAndDirectories(ctx context.Context, files []bundle
 		if err := runCommand(ctx, "systemd-sysusers", i.spec.File(bundle.SysusersFile).Target); err != nil {
 			return err
 		}
-		args := []string{"--create", i.spec.File(bundle.TmpfilesFile).Target}
-		if i.spec.Instance > 1 && !exists(filepath.Dir(i.spec.socketPath)) {
-			args = append(args, "openbao-kms.conf") // the first provider's file defines the shared directories
+		return runCommand(ctx, "systemd-tmpfiles", "--create", i.spec.File(bundle.TmpfilesFile).Target)
+	})
+}
+
+// createSharedDirectories creates the directories that all providers use, but only the first one's files define.
+func (i *installer) createSharedDirectories(ctx context.Context) error {
+	if i.spec.Instance <= 1 || exists(filepath.Dir(i.spec.socketPath)) {
+		return nil
+	}
+	const file = "openbao-kms.conf"
+	if !exists("/etc/tmpfiles.d/"+file) && !exists("/usr/lib/tmpfiles.d/"+file) {
+		return refuse("a bundle from a key migration needs the first provider's directories; install the provider's package, "+
+			"or copy %s in /etc/sysusers.d and /etc/tmpfiles.d from another control-plane node", file)
+	}
+	return i.applyChange("Create the first provider's user and directories", func() error {
+		if err := runCommand(ctx, "systemd-sysusers", file); err != nil {
+			return err
 		}
-		return runCommand(ctx, "systemd-tmpfiles", args...)
+		return runCommand(ctx, "systemd-tmpfiles", "--create", file)
 	})
 }
 
@@ -305,7 +322,9 @@ func (i *installer) configureAndStartProvider(ctx context.Context, files []bundl
 	needsRestart := len(files) > 0 || isOutdated(i.spec.serviceFile(), i.saved) ||
 		i.hasRestartedDuringUpdate(ctx) || i.usesOtherBinary(ctx)
 	if !i.isProviderListening(ctx) {
-		return i.applyChange("Start "+i.spec.Service, func() error { return i.startProvider(ctx, false) })
+		// A pod can run without a socket, if it mounts a deleted directory.
+		mayRun := i.canStartProvider() && exists(i.spec.serviceFile().Target)
+		return i.applyChange("Start "+i.spec.Service, func() error { return i.startProvider(ctx, mayRun) })
 	}
 	if needsRestart {
 		return i.applyChange("Restart "+i.spec.Service, func() error { return i.startProvider(ctx, true) })

@@ -16,7 +16,7 @@ func (i *installer) prepareStep(ctx context.Context, o observation, step transit
 	isRepair := step.Action == transition.Repair || o.Current == nil
 	isUnreadable := step.Action == transition.Wait && len(step.Objects) > 0
 	if !isRepair && !isUnreadable {
-		if err := i.checkMounts(ctx, o); err != nil {
+		if err := i.checkObstacles(ctx, o, step); err != nil {
 			return false, err
 		}
 	}
@@ -45,6 +45,16 @@ func (i *installer) prepareStep(ctx context.Context, o observation, step transit
 	return true, nil
 }
 
+// checkObstacles names the faults that no step repairs, and that would otherwise only cause a timeout.
+func (i *installer) checkObstacles(ctx context.Context, o observation, step transition.Step) error {
+	if i.spec.Instance > 1 && i.local.checkReady(ctx) != nil {
+		if err := i.checkEarlierProviders(ctx, nil, step.Layout); err != nil {
+			return err
+		}
+	}
+	return i.checkMounts(ctx, o)
+}
+
 // isDisruptive reports whether a step restarts an API server that is in use. Only one node at a time may
 // do that.
 func (i *installer) isDisruptive(ctx context.Context, o observation, step transition.Step) bool {
@@ -65,10 +75,8 @@ func (i *installer) applyStep(ctx context.Context, o observation, step transitio
 	if step.Action == transition.RemoveKeys && i.goalPath != i.spec.configPath {
 		return i.removeSettings(ctx)
 	}
-	for _, earlier := range listAddedProviders(o.Current, step.Layout, i.spec.socketPath) {
-		if err := i.checkEarlierProvider(ctx, earlier); err != nil {
-			return err
-		}
+	if err := i.checkEarlierProviders(ctx, o.Current, step.Layout); err != nil {
+		return err
 	}
 	content, err := i.spec.renderLayout(step.Layout, o.file, i.goal)
 	if err != nil {

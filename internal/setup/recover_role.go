@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/baokms/baokms/internal/identity"
 	"github.com/baokms/baokms/internal/provider/config"
 	"github.com/baokms/baokms/internal/setup/provision"
 )
@@ -92,7 +93,7 @@ func (o *Options) readLiveRole(ctx context.Context, dir *directory) (role liveRo
 	}
 	if role.Role == nil {
 		return role, newRecoveryError("names a role that OpenBao does not have",
-			outdatedBundleFix+"; if OpenBao has lost its data, restore it from a snapshot first")
+			outdatedBundleFix+"; if OpenBao has lost its data, restore it from a snapshot"+identity.RestoreHint)
 	}
 	if c.Auth.AppRole != nil {
 		secretIDs, err := server.ListSecretIDs(ctx)

@@ -34,6 +34,14 @@ func TestStaticPodUpdateAsRoot(t *testing.T) {
 	n.run(nodetest.AdminEnv + initStaticPod + "workload-a")
 	n.install(0, nodeBundle+" --yes")
 	testUnfinishedUpdates(t, n.Node, nodeBundle)
+
+	// Both pods keep the deleted directory until they restart.
+	n.run("rm -r /run/openbao-kms")
+	restart := "kill " + strings.TrimSpace(n.run("pgrep -x kube-apiserver"))
+	nodetest.AssertContains(t, n.install(4, nodeBundle+" --yes"), restart)
+	n.run(restart)
+	n.install(0, nodeBundle+" --yes")
+	n.run("kubectl create secret generic after-repair; kubectl get secrets --all-namespaces")
 }
 
 // testUnfinishedUpdates starts from the installed bundle, and runs unfinished-update.sh with a copy that

@@ -83,7 +83,7 @@ func RunRepairs(t *testing.T) {
 
 	// A running API server keeps its mounts, and logs no error about a directory that was only moved.
 	h.Run(t, "mv /etc/kubernetes/openbao-kms /root/moved; rm -r /run/openbao-kms")
-	const restart = "pkill -x kube-apiserver"
+	restart := "kill " + strings.TrimSpace(h.Run(t, "pgrep -x kube-apiserver"))
 	AssertContains(t, c.run(install+" || test $? = 4"), "/etc/kubernetes/openbao-kms and /run/openbao-kms", restart)
 	h.Run(t, restart)
 	AssertContains(t, c.run(install), installationIsComplete)
