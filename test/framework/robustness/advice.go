@@ -40,6 +40,8 @@ const (
 	replaceCAAdvice = "replace the client CA again"
 )
 
+var lowerMinimumAdvice = regexp.MustCompile(`(?i)lower min_decryption_version to (\d+)`)
+
 // skills is ordered with causes before their effects.
 var skills = []skill{
 	{"restore OpenBao", regexp.MustCompile(`(?i)restore (the (original )?(Transit )?key|an? [^.;]*snapshot|OpenBao from)(.*?` + restoreGuide + `)?`),
@@ -47,15 +49,16 @@ var skills = []skill{
 			if err := c.rescueOpenBao(ctx); err != nil || !strings.HasSuffix(match[0], restoreGuide) {
 				return err
 			}
-			return c.admitNodesAgain(ctx)
+			return c.followRestoreGuide(ctx)
 		}},
-	{"create the old role", regexp.MustCompile(`earlier provider bao-kms-provider-?(\d*) again, .*run 'kubectl baokms init' in its directory`),
+	{"create the old role", regexp.MustCompile(`earlier provider bao-kms-provider-?(\d*), .*run 'kubectl baokms init' in its directory`),
 		func(c *cluster, ctx context.Context, _ *host, match []string) error {
 			return c.administer(ctx, parseInstance(match[1]).initCommand()+" --nodes "+c.listHostNames())
 		}},
 	{"replace the CA", regexp.MustCompile(replaceCAAdvice),
 		func(c *cluster, ctx context.Context, _ *host, _ []string) error {
-			return c.runInitFirst(ctx, c.discardCA())
+			c.discardCA()
+			return c.runInitFirst(ctx, "")
 		}},
 	{"correct init.yaml", regexp.MustCompile(`init.yaml lists (cp-\d+), which the role`),
 		func(c *cluster, ctx context.Context, _ *host, match []string) error {
@@ -76,7 +79,7 @@ var skills = []skill{
 			return c.changeRegistry(ctx, h, *c.monitored.Load(), match[1])
 		}},
 	{"copy the state of a peer", regexp.MustCompile(`replace its state file and checkpoint with those of a healthy peer`), (*cluster).copyState},
-	{"lower the minimum", regexp.MustCompile(`(?i)lower min_decryption_version to (\d+)`),
+	{"lower the minimum", lowerMinimumAdvice,
 		func(c *cluster, ctx context.Context, _ *host, match []string) error {
 			return c.configureKey(ctx, "min_decryption_version=%s", match[1])
 		}},
@@ -159,14 +162,25 @@ func (c *cluster) copyState(ctx context.Context, h *host, _ []string) error {
 	return errImpossible
 }
 
-// admitNodesAgain follows "Restore OpenBao" in docs/install/maintain.md. Only the administrator who has read
+// followRestoreGuide follows "Restore OpenBao" in docs/install/maintain.md. Only the administrator who has read
 // that section treats these steps as part of the restore.
+func (c *cluster) followRestoreGuide(ctx context.Context) error {
+	err := c.admitNodesAgain(ctx)
+	for _, h := range c.listMembers() {
+		if match := lowerMinimumAdvice.FindStringSubmatch(h.runDoctor(ctx, *c.monitored.Load()).unwrapLines()); match != nil {
+			err = errors.Join(err, c.configureKey(ctx, "min_decryption_version=%s", match[1]))
+		}
+	}
+	return err
+}
+
 func (c *cluster) admitNodesAgain(ctx context.Context) error {
 	c.unfinishedInit = slices.Insert(c.unfinishedInit, 0, "--nodes "+c.listHostNames())
 	if r := c.finishInit(ctx); !strings.Contains(r.unwrapLines(), replaceCAAdvice) {
 		return r.check()
 	}
-	if err := c.runInitFirst(ctx, c.discardCA()+" --nodes "+c.listHostNames()); err != nil {
+	c.discardCA()
+	if err := c.finishInit(ctx).check(); err != nil {
 		return err
 	}
 	return c.installAll(ctx, Step{})

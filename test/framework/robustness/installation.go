@@ -67,7 +67,11 @@ func (c *cluster) runInitFirst(ctx context.Context, flags string) error {
 // finishInit performs the unfinished runs of init, and returns the result of the last one that it has started.
 func (c *cluster) finishInit(ctx context.Context) (last result) {
 	for ; len(c.unfinishedInit) > 0; c.unfinishedInit = c.unfinishedInit[1:] {
-		if last = c.workstation.run(ctx, nil, c.current.initCommand()+" "+c.unfinishedInit[0]); last.exitCode != 0 {
+		command := c.current.initCommand() + " " + c.unfinishedInit[0]
+		if c.workstation.readFile(node.InstallDir+"/"+c.current.name()+"/private/client-ca-key.pem") == nil {
+			command += " --recover-from saved.tar"
+		}
+		if last = c.workstation.run(ctx, nil, command); last.exitCode != 0 {
 			return last
 		}
 		for _, h := range c.hosts {
@@ -161,14 +165,14 @@ func (c *cluster) replaceCA(ctx context.Context, _ Step) error {
 	if len(c.unfinishedInit) > 0 {
 		return errImpossible
 	}
-	return c.runInit(ctx, c.discardCA())
+	c.discardCA()
+	return c.runInit(ctx, "")
 }
 
-// discardCA deletes the client CA's key, and returns the flags with which init then adds another CA.
-func (c *cluster) discardCA() (flags string) {
+// discardCA deletes the client CA's key. The next run of init then adds another CA.
+func (c *cluster) discardCA() {
 	c.t.Helper()
 	c.workstation.mustRun(fmt.Sprintf("cp %[1]s/%[2]s.tar saved.tar; rm -rf %[1]s/private/{client-ca-key.pem,nodes}", c.current.name(), c.hosts[0].name))
-	return "--recover-from saved.tar"
 }
 
 func (c *cluster) removeOldCA(ctx context.Context, _ Step) error {
@@ -223,7 +227,6 @@ func (c *cluster) admitNode(ctx context.Context, _ Step) error {
 		for _, path := range []string{"/etc/sysusers.d/openbao-kms.conf", "/etc/tmpfiles.d/openbao-kms.conf"} {
 			h.writeFile(path, c.hosts[0].readFile(path))
 		}
-		h.mustRun("systemd-sysusers openbao-kms.conf; systemd-tmpfiles --create openbao-kms.conf")
 	}
 	return c.runInit(ctx, "--nodes "+h.name)
 }

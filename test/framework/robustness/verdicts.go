@@ -28,12 +28,16 @@ func (c *cluster) isInstalled(ctx context.Context) bool {
 func (c *cluster) diagnose(ctx context.Context) []answer {
 	answers := []answer{{result: c.workstation.run(ctx, nil, "kubectl baokms status --request-timeout 10s")}}
 	for _, h := range c.listMembers() {
-		answers = append(answers, answer{h, h.run(ctx, nil, c.current.selectProvider()+asProviderUser+"bao-kms-provider doctor --encryption-config "+encryptionConfigPath)})
+		answers = append(answers, answer{h, h.runDoctor(ctx, c.current)})
 	}
 	// Older revisions and free pages do not decide whether the current values are safe.
 	h := c.listMembers()[0]
 	return append(answers, answer{h, h.run(ctx, nil, "kubectl baokms evidence "+etcdURL+" --ignore retained,residual,fragments "+
 		"--encryption-config "+encryptionConfigPath+" --socket /run/openbao-kms/kms"+c.current.suffix()+".sock")})
+}
+
+func (h *host) runDoctor(ctx context.Context, i instance) result {
+	return h.run(ctx, nil, i.selectProvider()+asProviderUser+"bao-kms-provider doctor --encryption-config "+encryptionConfigPath)
 }
 
 func arePositive(answers []answer) bool {
