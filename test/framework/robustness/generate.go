@@ -79,10 +79,9 @@ var accidents = [...][]Step{
 }
 
 // reactions lists what an administrator tries when something looks wrong, before following any advice.
-// A rewrite always follows, because it takes seconds and can damage every object.
 var reactions = []episode{
 	{50, sequence("install")},
-	{100, sequence("rewrite")},
+	{40, sequence("rewrite")},
 	{60, sequence("reset-provider")},
 	{30, sequence("restart-api-server")},
 	{10, sequence("install-all")},
@@ -102,7 +101,7 @@ func Generate(seed uint64) History {
 		if g.happens(overlapProbability) {
 			position -= 1 + g.IntN(len(procedure.steps))
 		}
-		steps = slices.Insert(steps, position, slices.Concat(g.vary(chosenAccidents[i]), g.react())...)
+		steps = slices.Insert(steps, position, slices.Concat(g.varyAccident(chosenAccidents[i]), g.react())...)
 	}
 	return History{AutomaticRewrite: g.happens(automaticRewriteProbability), Steps: steps}
 }
@@ -134,8 +133,10 @@ func (g generator) choose(episodes []episode, count int) (chosen []episode) {
 	return chosen
 }
 
-// react returns some reactions in a random order, and usually a recovery.
-func (g generator) react() (steps []Step) {
+// react returns some reactions in a random order, and usually a recovery. A rewrite takes seconds and can damage
+// every object, so it comes first, before another reaction changes the state that the accident has left.
+func (g generator) react() []Step {
+	steps := g.vary(sequence("rewrite"))
 	for _, i := range g.Perm(len(reactions)) {
 		if g.IntN(100) < reactions[i].weight {
 			steps = append(steps, g.vary(reactions[i].steps)...)
@@ -145,6 +146,17 @@ func (g generator) react() (steps []Step) {
 		steps = append(steps, Step{Action: recoverAction})
 	}
 	return steps
+}
+
+// varyAccident skips no step, because the accident would then be missing from its cycle of seeds.
+func (g generator) varyAccident(steps []Step) []Step {
+	varied := g.vary(steps)
+	for i, s := range varied {
+		if s.Slip == Skipped {
+			varied[i].Slip = ""
+		}
+	}
+	return varied
 }
 
 // vary makes the random choices of each step.

@@ -49,7 +49,7 @@ func TestEachCycleOfSeedsHasEveryAccident(t *testing.T) {
 			steps = append(steps, Generate(cycle*SeedsPerCycle+seed).Steps...)
 		}
 		for _, accident := range accidents {
-			if name := pick(accident, 0).Action; !slices.ContainsFunc(steps, func(s Step) bool { return s.Action == name }) {
+			if name := pick(accident, 0).Action; !slices.ContainsFunc(steps, func(s Step) bool { return s.Action == name && s.Slip != Skipped }) {
 				t.Errorf("cycle %d lacks %s", cycle, name)
 			}
 		}
