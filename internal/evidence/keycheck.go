@@ -105,6 +105,7 @@ func (e Evidence) writeKeyCheck(page *text.Page) {
 	}
 	page.Paragraph("", 0, fmt.Sprintf("Key check (%s): %s. %s", check.Method, check.Result, check.Observed))
 	if check.Method == MethodDecryption && check.Result == report.Pass {
-		page.Paragraph("", 0, fmt.Sprintf("The live objects under %s are decryptable.", strings.Join(e.Scope.ObservedPrefixes, ", ")))
+		page.Paragraph("", 0, fmt.Sprintf("The live objects under %s are decryptable on this node. Repeat the check on the other "+
+			"control-plane nodes, which may have retired a version.", strings.Join(e.Scope.ObservedPrefixes, ", ")))
 	}
 }

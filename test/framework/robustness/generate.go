@@ -82,7 +82,7 @@ var accidents = [...][]Step{
 var reactions = []episode{
 	{50, sequence("install")},
 	{40, sequence("rewrite")},
-	{60, sequence("reset-provider")},
+	{90, sequence("reset-provider")},
 	{30, sequence("restart-api-server")},
 	{10, sequence("install-all")},
 	{10, sequence("rotate")},

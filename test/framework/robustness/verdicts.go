@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -23,17 +24,23 @@ func (c *cluster) isInstalled(ctx context.Context) bool {
 	})
 }
 
-// diagnose runs status, doctor on each member as in docs/troubleshoot.md, and evidence. Each names what only the
-// others can check, so they form one verdict.
+// diagnose runs status, doctor on each member as in docs/troubleshoot.md, and evidence on as many members as it
+// asks for. Each names what only the others can check, so they form one verdict.
 func (c *cluster) diagnose(ctx context.Context) []answer {
 	answers := []answer{{result: c.workstation.run(ctx, nil, "kubectl baokms status --request-timeout 10s")}}
 	for _, h := range c.listMembers() {
 		answers = append(answers, answer{h, h.runDoctor(ctx, c.current)})
 	}
-	// Older revisions and free pages do not decide whether the current values are safe.
-	h := c.listMembers()[0]
-	return append(answers, answer{h, h.run(ctx, nil, "kubectl baokms evidence "+etcdURL+" --ignore retained,residual,fragments "+
-		"--encryption-config "+encryptionConfigPath+" --socket /run/openbao-kms/kms"+c.current.suffix()+".sock")})
+	for _, h := range c.listMembers() {
+		// Older revisions and free pages do not decide whether the current values are safe.
+		r := h.run(ctx, nil, "kubectl baokms evidence "+etcdURL+" --ignore retained,residual,fragments "+
+			"--encryption-config "+encryptionConfigPath+" --socket /run/openbao-kms/kms"+c.current.suffix()+".sock")
+		answers = append(answers, answer{h, r})
+		if !strings.Contains(r.unwrapLines(), "Repeat the check on the other") {
+			break
+		}
+	}
+	return answers
 }
 
 func (h *host) runDoctor(ctx context.Context, i instance) result {

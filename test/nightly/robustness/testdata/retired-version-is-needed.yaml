@@ -1,4 +1,5 @@
-# The advised restore-versions command failed when root ran it.
+# The advised restore-versions command failed when root ran it. On the first node, evidence called the objects
+# decryptable although another node had retired their version.
 automaticRewrite: false
 expectedEvents: [retire-without-scan, "advised: restore versions"]
 steps:
@@ -6,4 +7,4 @@ steps:
   - {action: rotate}
   - {action: await-rotation}
   - {action: raise-encryption-minimum}
-  - {action: retire-without-scan, node: 1}
+  - {action: retire-without-scan, node: 2}
