@@ -134,9 +134,9 @@ func (g generator) choose(episodes []episode, count int) (chosen []episode) {
 }
 
 // react returns some reactions in a random order, and usually a recovery. A rewrite takes seconds and can damage
-// every object, so it comes first, before another reaction changes the state that the accident has left.
+// every object, so an undisturbed one comes first, before another reaction changes what the accident has left.
 func (g generator) react() []Step {
-	steps := g.vary(sequence("rewrite"))
+	steps := []Step{{Action: "rewrite"}}
 	for _, i := range g.Perm(len(reactions)) {
 		if g.IntN(100) < reactions[i].weight {
 			steps = append(steps, g.vary(reactions[i].steps)...)
