@@ -15,6 +15,8 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/client-go/dynamic"
+
+	"github.com/baokms/baokms/internal/health"
 )
 
 const (
@@ -107,6 +109,10 @@ func (r *Rewriter) listPage(ctx context.Context, client dynamic.ResourceInterfac
 		}
 		return err
 	})
+	if isUndecryptable(err) {
+		finding := health.Finding{Reason: health.ReasonReadsFail}
+		return nil, fmt.Errorf("%s; %s\nThe response was: %w", finding.Message(), finding.NextStep(), err)
+	}
 	return page, err
 }
 

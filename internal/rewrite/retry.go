@@ -43,7 +43,7 @@ func (r *Rewriter) callWithRetry(ctx context.Context, call func() error) error {
 		if ready && (isRejected || time.Since(start) > unavailableTimeout) {
 			return err
 		}
-		if err := r.waitUntilReady(ctx, isRejected); err != nil {
+		if err := r.waitUntilReady(ctx, err, isRejected); err != nil {
 			return err
 		}
 	}
@@ -67,6 +67,15 @@ func isRejection(err error) bool {
 // as a corrupt object, so only the text identifies them.
 var providerOutage = regexp.MustCompile(`DEK, error: rpc error: code = (Unavailable|DeadlineExceeded|ResourceExhausted)`)
 
+// decryptionFailure matches the errors for an object whose provider is not configured or has not decrypted it.
+var decryptionFailure = regexp.MustCompile(`no matching prefix found|failed to decrypt DEK`)
+
+// isUndecryptable reports whether the API server lacks the provider or the key of a stored object. A watch
+// cache repeats its last error after a repair, but that response is not a rejection.
+func isUndecryptable(err error) bool {
+	return isRejection(err) && decryptionFailure.MatchString(err.Error()) && !providerOutage.MatchString(err.Error())
+}
+
 // isBriefOutage reports whether err belongs to a provider's outage that is younger than outageTimeout. All
 // workers share that time, so that a rescue during a lasting outage does not wait for each object.
 func (r *Rewriter) isBriefOutage(err error) bool {
@@ -83,9 +92,9 @@ func (r *Rewriter) isBriefOutage(err error) bool {
 	return now.Sub(r.outageStartedAt) < outageTimeout
 }
 
-// waitUntilReady polls /readyz, which includes the KMS provider checks. Unless immediate is set, it
-// waits before the first request. It returns ErrUnhealthy instead of waiting for a provider.
-func (r *Rewriter) waitUntilReady(ctx context.Context, immediate bool) error {
+// waitUntilReady polls /readyz after a request has failed with cause. Unless immediate is set, it
+// waits before the first poll. It returns ErrUnhealthy instead of waiting for a KMS provider.
+func (r *Rewriter) waitUntilReady(ctx context.Context, cause error, immediate bool) error {
 	for start := time.Now(); ; immediate = false {
 		if !immediate {
 			r.setState(WaitingForAPIServer)
@@ -104,7 +113,10 @@ func (r *Rewriter) waitUntilReady(ctx context.Context, immediate bool) error {
 			if err := r.checkHealthIfDue(ctx); errors.Is(err, ErrUnhealthy) {
 				return err
 			}
-			err = fmt.Errorf("these checks fail: %s", strings.Join(readiness.FailedChecks, ", "))
+			if isUndecryptable(cause) {
+				return nil // an API server that has started with unreadable Secrets never becomes ready
+			}
+			err = fmt.Errorf("these checks fail: %s; the request had failed with: %w", strings.Join(readiness.FailedChecks, ", "), cause)
 		}
 		if time.Since(start) > unavailableTimeout {
 			// Do not wrap the error, or callers would mistake it for the response to their request.

@@ -39,3 +39,22 @@ func TestBriefProviderOutageIsRetried(t *testing.T) {
 		}
 	}
 }
+
+func TestIsUndecryptable(t *testing.T) {
+	const providerError = "failed to decrypt DEK, error: rpc error: code = "
+	for _, c := range []struct {
+		err  error
+		want bool
+	}{
+		{nil, false},
+		{apierrors.NewInternalError(errors.New("no matching prefix found")), true},
+		{apierrors.NewInternalError(errors.New(providerError + "NotFound")), true},
+		{apierrors.NewInternalError(errors.New(providerError + "Unavailable")), false},
+		{apierrors.NewInternalError(errors.New("got unexpected nil transformer")), false},
+		{apierrors.NewTooManyRequests("storage is (re)initializing: no matching prefix found", 1), false},
+	} {
+		if got := isUndecryptable(c.err); got != c.want {
+			t.Errorf("isUndecryptable(%v) = %t, want %t", c.err, got, c.want)
+		}
+	}
+}

@@ -93,3 +93,16 @@ func (c *cluster) testUnencryptedSecrets(t *testing.T) {
 	c.rewrite(t, "secrets").AssertExit(t, 0, "0 rewritten")
 	assertStatus(t, c.kubectl, 0, "healthy as far as checked")
 }
+
+// An API server that starts with an unreadable Secret, as it can after a restore of etcd, never becomes ready.
+func (c *cluster) testUnreadableSecret(t *testing.T) {
+	c.etcd = testenv.Etcd(t, framework.EtcdOptions{})
+	c.provider = testenv.Provider(t, c.bao, framework.ProviderConfig{})
+	c.writeProviders(t, c.kmsProvider())
+	must.Succeed(t, c.etcd.Put(t.Context(), "/registry/secrets/default/a", []byte("k8s:enc:kms:v2:other:ciphertext")))
+	c.api = testenv.APIServer(t, framework.APIServerOptions{Etcd: c.etcd, EncryptionConfig: c.configFile,
+		StartupPath: "/readyz?exclude=informer-sync&exclude=poststarthook/storage-readiness"})
+	c.kubectl = testenv.Kubectl(t, c.api, framework.User{})
+	assertStatus(t, c.kubectl, 4, "informer-sync")
+	c.rewrite(t, "secrets").AssertExit(t, 5, "fails to decrypt objects", "kubectl baokms evidence", "no matching prefix found")
+}

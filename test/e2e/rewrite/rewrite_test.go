@@ -56,6 +56,7 @@ func runScenario(t *testing.T) {
 		{"identity listed first", c.testIdentityFirst},
 		{"stopped provider", c.testStoppedProvider},
 		{"Secrets are not encrypted", c.testUnencryptedSecrets},
+		{"unreadable Secret", c.testUnreadableSecret},
 	} {
 		if !t.Run(step.name, step.run) {
 			return
