@@ -11,6 +11,8 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -29,25 +31,38 @@ var (
 // minStepsPerHistory is far below the average. Fewer steps mean that most of them have become impossible.
 const minStepsPerHistory = 5
 
-func TestMain(m *testing.M) { testenv.Main(m, 1) }
+// A history mostly waits, so the default for -parallel starts a whole cycle of seeds at once.
+func TestMain(m *testing.M) { testenv.Main(m, int(robustness.SeedsPerCycle)) }
 
 func TestSavedHistoriesAsRoot(t *testing.T) {
 	files, err := filepath.Glob(*histories)
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no history matches %s", *histories)
 	}
-	for _, file := range files {
-		history, err := robustness.ReadHistory(file)
-		must.Succeed(t, err)
-		name := strings.TrimSuffix(filepath.Base(file), ".yaml")
-		outcome := run(t, name, history)
-		if outcome.Violation == nil {
-			continue
+	runConcurrently(func(i int) bool {
+		if i >= len(files) {
+			return false
 		}
-		t.Errorf("%s: %v", file, outcome.Violation)
-		if *shorten {
-			shortenHistory(t, name, history, outcome)
-		}
+		replay(t, files[i])
+		return true
+	})
+}
+
+func replay(t *testing.T, file string) {
+	t.Helper()
+	history, err := robustness.ReadHistory(file)
+	if err != nil {
+		t.Error(err)
+		return
+	}
+	name := strings.TrimSuffix(filepath.Base(file), ".yaml")
+	outcome := run(t, name, history)
+	if outcome.Violation == nil {
+		return
+	}
+	t.Errorf("%s: %v", file, outcome.Violation)
+	if *shorten {
+		shortenHistory(t, name, history, outcome)
 	}
 }
 
@@ -59,20 +74,42 @@ func TestRandomHistoriesAsRoot(t *testing.T) {
 			t.Fatalf(`-seed must be a number or "random": %v`, err)
 		}
 	}
+	var mu sync.Mutex // guards total
 	var total robustness.Coverage
-	for start := time.Now(); !t.Failed() && (total.Histories == 0 || time.Since(start) < *duration); seed++ {
-		outcome := run(t, fmt.Sprint("seed-", seed), robustness.Generate(seed))
-		if outcome.Coverage.Histories == 0 { // A prerequisite is missing, or a machine has failed.
-			return
+	start := time.Now()
+	runConcurrently(func(i int) bool {
+		if t.Failed() || i > 0 && time.Since(start) >= *duration {
+			return false
 		}
-		if total.Add(outcome.Coverage); outcome.Violation != nil {
+		seed := seed + uint64(i)
+		outcome := run(t, fmt.Sprint("seed-", seed), robustness.Generate(seed))
+		if outcome.Violation != nil {
 			t.Errorf("%v\nto replay and shorten the history, run: make robustness SHORTEN=true HISTORY=%s/history.yaml", outcome.Violation, outcome.Dir)
 		}
-	}
+		mu.Lock()
+		defer mu.Unlock()
+		total.Add(outcome.Coverage)
+		return outcome.Coverage.Histories > 0 // Otherwise, a prerequisite is missing or a machine has failed.
+	})
 	t.Log(&total)
 	if !t.Failed() && total.Steps < minStepsPerHistory*total.Histories {
 		t.Error("too few steps were possible")
 	}
+}
+
+// runConcurrently calls work with 0, 1 and so on, from as many goroutines as -parallel allows. Each of them
+// ends when its call returns false. T.Parallel would need to know all subtests in advance.
+func runConcurrently(work func(i int) bool) {
+	var calls atomic.Int64
+	var workers sync.WaitGroup
+	for range must.Value(strconv.Atoi(flag.Lookup("test.parallel").Value.String())) {
+		workers.Go(func() {
+			for hasMore := true; hasMore; {
+				hasMore = work(int(calls.Add(1)) - 1)
+			}
+		})
+	}
+	workers.Wait()
 }
 
 // run uses a subtest, which removes the cluster when it ends.
@@ -98,6 +135,8 @@ func shortenHistory(t *testing.T, name string, history robustness.History, first
 		t.Logf("the history may become shorter with more than %s", *duration)
 	}
 	file := filepath.Join(first.Dir, "shortened.yaml")
-	must.Succeed(t, os.WriteFile(file, shortest.Marshal(), 0o644))
+	if err := os.WriteFile(file, shortest.Marshal(), 0o644); err != nil {
+		t.Error(err)
+	}
 	t.Logf("%s:\n%s", file, shortest.Marshal())
 }
