@@ -192,7 +192,14 @@ NIGHTLY_VARIANTS := nightly-integration nightly-vault nightly-resilience
 
 .PHONY: test-nightly
 test-nightly: require-root ## Run the long variants, three nodes, soak, fuzz and upstream tests (requires root)
-	@$(MAKE) --jobs=1 --keep-going $(NIGHTLY_SUITES) $(NIGHTLY_VARIANTS) conformance soak fuzz
+	@$(MAKE) --jobs=1 --keep-going nightly-suites nightly-others
+
+# The scheduled workflow runs these two parts as separate jobs, because a job may take at most six hours.
+.PHONY: nightly-suites nightly-others
+nightly-suites:
+	@$(MAKE) --jobs=1 --keep-going $(NIGHTLY_SUITES)
+nightly-others:
+	@$(MAKE) --jobs=1 --keep-going $(NIGHTLY_VARIANTS) conformance soak fuzz
 
 .PHONY: $(NIGHTLY_SUITES) $(NIGHTLY_VARIANTS)
 $(NIGHTLY_SUITES) $(NIGHTLY_VARIANTS): require-root build servers tools

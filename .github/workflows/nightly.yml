@@ -10,7 +10,12 @@ permissions:
 
 jobs:
   test-nightly:
+    strategy:
+      fail-fast: false
+      matrix:
+        # Together, these targets are `make test-nightly`.
+        target: [nightly-suites, nightly-others]
     uses: ./.github/workflows/privileged.yml
     with:
-      targets: test-nightly
+      targets: ${{ matrix.target }}
       timeout-minutes: 330
