@@ -67,8 +67,10 @@ func isRejection(err error) bool {
 // as a corrupt object, so only the text identifies them.
 var providerOutage = regexp.MustCompile(`DEK, error: rpc error: code = (Unavailable|DeadlineExceeded|ResourceExhausted)`)
 
-// decryptionFailure matches the errors for an object whose provider is not configured or has not decrypted it.
-var decryptionFailure = regexp.MustCompile(`no matching prefix found|failed to decrypt DEK`)
+// decryptionFailure matches the errors for an object whose provider or local key is not configured, or whose
+// KMS provider has not decrypted it.
+var decryptionFailure = regexp.MustCompile(`no matching prefix found|no matching key was found|` +
+	`identity transformer tried to read encrypted data|failed to decrypt DEK`)
 
 // isUndecryptable reports whether the API server lacks the provider or the key of a stored object. A watch
 // cache repeats its last error after a repair, but that response is not a rejection.

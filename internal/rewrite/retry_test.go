@@ -47,6 +47,7 @@ func TestIsUndecryptable(t *testing.T) {
 		want bool
 	}{
 		{nil, false},
+		{apierrors.NewInternalError(errors.New("no matching key was found for the provided AES transformer")), true},
 		{apierrors.NewInternalError(errors.New("no matching prefix found")), true},
 		{apierrors.NewInternalError(errors.New(providerError + "NotFound")), true},
 		{apierrors.NewInternalError(errors.New(providerError + "Unavailable")), false},

@@ -10,6 +10,7 @@ import (
 	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/internal/testutil/poll"
 	"github.com/baokms/baokms/test/framework"
+	"github.com/baokms/baokms/test/framework/kmstest"
 	"github.com/baokms/baokms/test/framework/testenv"
 )
 
@@ -48,6 +49,7 @@ func TestStatusWithoutEncryptionFlags(t *testing.T) {
 		return nil
 	})
 	assertStatus(t, kubectl, 4, "cluster: failing", "Reads decryption fails", "fails to decrypt objects")
+	kmstest.StartRewrite(t, kubectl, "secrets").AssertExit(t, 5, "fails to decrypt objects", "run doctor")
 }
 
 // The API server lists identity first, and has cached the keys of all objects.
