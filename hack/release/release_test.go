@@ -72,6 +72,14 @@ func TestRelease(t *testing.T) {
 			t.Errorf("schema does not describe configVersion (decoding error: %v)", err)
 		}
 	})
+	t.Run("SBOMs list the modules without the platform of the build host", func(t *testing.T) {
+		for _, binary := range binaries {
+			sbom := string(readFile(t, r.artifactPath(binary.name, hostPlatform, "cdx.json")))
+			if !strings.Contains(sbom, `"purl": "pkg:golang/google.golang.org/grpc@`) || strings.Contains(sbom, "goarch=") {
+				t.Errorf("the SBOM of %s lacks gRPC, or has a package URL with a platform", binary.name)
+			}
+		}
+	})
 	t.Run("documented verification detects tampering", func(t *testing.T) { testVerification(t, r) })
 }
 

@@ -12,7 +12,8 @@ import (
 
 // generateSBOM returns a CycloneDX SBOM based on the binary's embedded build information.
 func (r release) generateSBOM(name string, p platform) ([]byte, error) {
-	generator, err := bin.NewGenerator(filepath.Join(p.binDir, name),
+	// A full package URL would name the platform of the build host instead of that of the binary.
+	generator, err := bin.NewGenerator(filepath.Join(p.binDir, name), bin.WithShortPURLS(true),
 		bin.WithIncludeStdlib(true), bin.WithVersionOverride(r.version), bin.WithLogger(zerolog.Nop()))
 	if err != nil {
 		return nil, err
