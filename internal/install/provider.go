@@ -92,6 +92,11 @@ func (i *installer) installProvider(ctx context.Context) error {
 
 func isMarker(f bundle.File) bool { return strings.HasPrefix(f.Name, bundle.MarkerPrefix) }
 
+// lacksMarker reports whether the bundle has a marker that is not installed.
+func (s *spec) lacksMarker() bool {
+	return slices.ContainsFunc(s.Files, func(f bundle.File) bool { return isMarker(f) && !exists(f.Target) })
+}
+
 // listMarkers returns the paths of this node's markers, including those of other clusters.
 func (s *spec) listMarkers() []string {
 	paths, _ := filepath.Glob(filepath.Join(filepath.Dir(s.configPath), bundle.MarkerPrefix+"*"))

@@ -82,7 +82,8 @@ func (i *installer) applyStep(ctx context.Context, o observation, step transitio
 	if err != nil {
 		return err
 	}
-	if step.Layout.Uses(i.spec.socketPath) {
+	// The settings mount the provider's marker, even if a repair only lists the provider of an earlier key.
+	if step.Layout.Uses(i.spec.socketPath) || !i.apiServer.hasSettings && i.spec.lacksMarker() {
 		if err := i.prepareProvider(ctx, o, step); err != nil {
 			return err
 		}
