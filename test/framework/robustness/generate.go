@@ -16,6 +16,7 @@ const (
 	overlapProbability          = 0.3
 	recoveryProbability         = 0.7
 	automaticRewriteProbability = 0.3
+	recentSnapshotProbability   = 0.7
 	maxChoice                   = 12
 	maxAfterMillis              = 4000
 )
@@ -154,6 +155,10 @@ func (g generator) varyAccident(steps []Step) []Step {
 	for i, s := range varied {
 		if s.Slip == Skipped {
 			varied[i].Slip = ""
+		}
+		// An older snapshot often loses every object at once, which leaves nothing for a later step to damage.
+		if s.Action == "restore-old-openbao" && g.happens(recentSnapshotProbability) {
+			varied[i].Choice = 0
 		}
 	}
 	return varied
