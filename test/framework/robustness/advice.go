@@ -19,6 +19,9 @@ import (
 const (
 	// recoveryTimeout exceeds the five minutes for which the product remembers a failed decryption.
 	recoveryTimeout = 10 * time.Minute
+	// stallTimeout is how long the oracle may fail without any change or new advice. It is shorter, because a
+	// remembered failure must not block a repair; see "Commands that repair" in docs/design/health.md.
+	stallTimeout = 3 * time.Minute
 	// repeatDelay is how long the administrator waits for a step to take effect before repeating it.
 	repeatDelay = time.Minute
 )
@@ -261,7 +264,9 @@ func (r *run) recover() *Violation {
 	ctx, cancel := context.WithTimeout(r.t.Context(), recoveryTimeout+stepTimeout)
 	defer cancel()
 	attempt := recovery{r, map[string]time.Time{}}
+	progressedAt := time.Now()
 	for deadline := time.Now().Add(recoveryTimeout); time.Now().Before(deadline); {
+		knownAdvice := len(attempt.takenAt)
 		isPositive := attempt.advance(ctx)
 		if isPositive {
 			clear(r.oracle.boots)
@@ -269,9 +274,15 @@ func (r *run) recover() *Violation {
 		if violation := r.check(ctx, true); violation != nil {
 			return violation
 		}
-		if isPositive && r.last.findFailure(r.listEncryptedResources()) == nil {
+		failure := r.last.findFailure(r.listEncryptedResources())
+		switch {
+		case failure == nil && isPositive:
 			r.sinceRecovery = nil
 			return nil
+		case failure == nil || !r.last.isUnchanged || len(attempt.takenAt) > knownAdvice:
+			progressedAt = time.Now()
+		case time.Since(progressedAt) > stallTimeout:
+			return violate(AdviceRecovers, fmt.Errorf("no step has changed anything for %s, and:\n%w", stallTimeout, failure))
 		}
 	}
 	return violate(AdviceRecovers, fmt.Errorf("the verdicts are not positive after %s; the oracle found: %s", recoveryTimeout, r.last.summarize()))

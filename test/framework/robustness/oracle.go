@@ -78,6 +78,8 @@ type observation struct {
 	replaced *keyVersion
 	// nodes has a result for each member.
 	nodes map[string]bootResult
+	// isUnchanged means that no node had to be booted, because nothing that decides its result has changed.
+	isUnchanged bool
 }
 
 // bootResult describes a node after a reboot.
@@ -115,6 +117,7 @@ func (c *cluster) observe() observation {
 		}
 		o.nodes[h.name] = result
 	}
+	o.isUnchanged = len(booted) == 0
 	c.transcript.Printf("oracle, after booting %v in %.0f s: %d objects; %v", booted, time.Since(start).Seconds(), len(o.ledger.acknowledged), o.summarize())
 	return o
 }
