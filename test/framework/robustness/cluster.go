@@ -131,7 +131,8 @@ func (c *cluster) startWorkstation() {
 	nodetest.CopyBinaries(c.t, w.Node, c.t.TempDir())
 	w.prologue = "cd " + node.InstallDir + "; export BAO_ADDR=https://" + openBaoAddress + ":8200 BAO_CACERT=ca.pem BACKUPS=CHG-1043; "
 	w.mustRun(workstationScript)
-	must.Succeed(c.t, w.startService(c.t.Context(), "openbao", strings.Fields("/opt/servers/bao server -config="+node.InstallDir+"/openbao.hcl")))
+	must.Succeed(c.t, w.startService(c.t.Context(), "openbao",
+		strings.Fields("/opt/servers/bao server -config="+node.InstallDir+"/openbao.hcl"), serverEnvironment))
 	c.etcd = w.startEtcd(etcdAddress)
 	token := w.mustRun(`until curl -ks $BAO_ADDR/v1/sys/health > /dev/null; do sleep 0.1; done
 		bao operator init -recovery-shares=1 -recovery-threshold=1 -format=json | sed -n 's/.*"root_token": "\(.*\)".*/\1/p'`)

@@ -20,7 +20,7 @@ func (m *machine) startEtcd(address string) *clientv3.Client {
 	m.t.Helper()
 	url := "http://" + address + ":2379"
 	must.Succeed(m.t, m.startService(m.t.Context(), "etcd", strings.Fields("/opt/servers/etcd --unsafe-no-fsync --log-level=warn --data-dir="+
-		etcdDataDir+" --listen-client-urls="+url+" --advertise-client-urls="+url)))
+		etcdDataDir+" --listen-client-urls="+url+" --advertise-client-urls="+url), serverEnvironment))
 	reconnect := backoff.DefaultConfig
 	reconnect.MaxDelay = reconnect.BaseDelay
 	client, err := clientv3.New(clientv3.Config{Endpoints: []string{url}, Logger: zap.NewNop(), DialOptions: []grpc.DialOption{

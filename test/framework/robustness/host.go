@@ -105,7 +105,7 @@ func (m *machine) startPod(ctx context.Context, manifest []byte, flags ...string
 		return fmt.Errorf("the manifest on %s is invalid", m.name)
 	}
 	container := pod.Spec.Containers[0]
-	settings := []string{"Environment=BAOKMS_TEST_RELOAD_INTERVAL=2s GOGC=400", "TemporaryFileSystem=/etc/kubernetes /run"}
+	settings := []string{serverEnvironment, "Environment=BAOKMS_TEST_RELOAD_INTERVAL=2s", "TemporaryFileSystem=/etc/kubernetes /run"}
 	for _, volume := range pod.Spec.Volumes {
 		source := volume.HostPath
 		if source.Type != nil && *source.Type == corev1.HostPathDirectoryOrCreate {

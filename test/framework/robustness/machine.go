@@ -99,6 +99,10 @@ func (m *machine) readFile(path string) []byte {
 	return content
 }
 
+// serverEnvironment is a setting for the servers that are not under test. Dozens of them share the machine, and
+// would otherwise spend much of its time on idle threads and garbage collection.
+const serverEnvironment = "Environment=GOMAXPROCS=1 GOGC=400"
+
 // startService starts or replaces a service that systemd restarts after any exit. settings holds lines of
 // its Service section.
 func (m *machine) startService(ctx context.Context, name string, command []string, settings ...string) error {

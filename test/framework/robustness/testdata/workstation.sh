@@ -39,7 +39,10 @@ apiServer:
     - name: disabled-metrics
       value: "apiserver_request_duration_seconds,apiserver_request_sli_duration_seconds,apiserver_request_body_size_bytes,\
         apiserver_response_sizes,apiserver_watch_events_sizes,apiserver_watch_list_duration_seconds,\
-        apiserver_watch_cache_read_wait_seconds,etcd_request_duration_seconds"
+        apiserver_watch_cache_read_wait_seconds,etcd_request_duration_seconds,\
+        apiserver_watch_events_dispatch_duration_seconds,apiserver_watch_cache_initialization_duration_seconds,\
+        apiserver_admission_controller_admission_duration_seconds,informer_processing_latency_seconds,\
+        workqueue_work_duration_seconds,workqueue_queue_duration_seconds"
 END
 for ca in ca front-proxy-ca; do kubeadm init phase certs $ca --config kubeadm.yaml; done
 kubeadm init phase certs sa
