@@ -127,22 +127,27 @@ func (c *OpenBaoCluster) Nodes() []*OpenBao { return c.nodes }
 // because a standby cannot forward them right after a leader change.
 func (c *OpenBaoCluster) Leader(ctx context.Context) (*OpenBao, error) {
 	var leader *OpenBao
-	err := waitUntil(ctx, nil, "one server of the cluster is active", func(ctx context.Context) error {
-		for _, b := range c.nodes {
-			if _, exited := b.process().ExitCode(); exited {
-				continue
-			}
-			if status, err := b.probeHealth(ctx); err == nil && status == http.StatusOK {
-				leader = b
-				return nil
-			}
-		}
-		return errors.New("no server is active")
+	err := waitUntil(ctx, nil, "one server of the cluster is active", func(ctx context.Context) (err error) {
+		leader, err = c.findLeader(ctx)
+		return err
 	})
 	return leader, err
 }
 
-// StepDown makes the active server give up leadership.
+// findLeader returns the first server that reports itself as active.
+func (c *OpenBaoCluster) findLeader(ctx context.Context) (*OpenBao, error) {
+	for _, b := range c.nodes {
+		if _, exited := b.process().ExitCode(); exited {
+			continue
+		}
+		if status, err := b.probeHealth(ctx); err == nil && status == http.StatusOK {
+			return b, nil
+		}
+	}
+	return nil, errors.New("no server is active")
+}
+
+// StepDown makes the active server give up leadership. The server responds before it does so.
 func (b *OpenBao) StepDown(ctx context.Context) error {
 	if err := b.Root().Do(ctx, http.MethodPut, "sys/step-down", nil, nil); err != nil {
 		return fmt.Errorf("stepping down: %w", err)
@@ -202,11 +207,12 @@ func (c *OpenBaoCluster) Elections() (int, error) {
 // WaitStable waits until every running, unsealed server knows the leader and can forward requests
 // to it.
 func (c *OpenBaoCluster) WaitStable(ctx context.Context) error {
-	leader, err := c.Leader(ctx)
-	if err != nil {
-		return err
-	}
 	return waitUntil(ctx, nil, "all servers of the cluster know the leader", func(ctx context.Context) error {
+		// The leader can change during the wait.
+		leader, err := c.findLeader(ctx)
+		if err != nil {
+			return err
+		}
 		for _, b := range c.nodes {
 			status, err := b.probeHealth(ctx)
 			if err != nil || status != http.StatusOK && status != http.StatusTooManyRequests {

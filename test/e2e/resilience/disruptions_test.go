@@ -54,7 +54,10 @@ func listDisruptions() []disruption {
 				must.Succeed(f.t, f.waitForLeader().RemoveRateLimit(f.t.Context(), "disruptions"))
 			}},
 		{"leader steps down", failoverFailures(), func(f *fixture, _ *framework.Balancer) {
+			// Count elections, because the same server can become active again.
+			before := f.countElections()
 			must.Succeed(f.t, f.waitForLeader().StepDown(f.t.Context()))
+			poll.Until(f.t, "an election", func() bool { return f.countElections() > before })
 			must.Succeed(f.t, f.cluster.WaitStable(f.t.Context()))
 		}},
 		{"JWT expired", loginFailures(), func(f *fixture, _ *framework.Balancer) {
