@@ -75,12 +75,16 @@ func (r *membershipReconciler) removePeer(ctx context.Context, id string) error 
 		return fmt.Errorf("removing Raft peer %s: %w", id, err)
 	}
 	log.FromContext(ctx).Info("Removed Raft peer", "peer", id)
+	var cause error
 	err = wait.PollUntilContextTimeout(ctx, removalPollInterval, raftDetectionDelay, true, func(ctx context.Context) (bool, error) {
 		state, err := leader.Sys().RaftAutopilotStateWithContext(ctx)
+		if ctx.Err() == nil {
+			cause = err
+		}
 		return err == nil && state != nil && state.Servers[id] == nil, nil
 	})
 	if err != nil {
-		return fmt.Errorf("waiting for OpenBao to report the removal of Raft peer %s: %w", id, err)
+		return fmt.Errorf("waiting for OpenBao to report the removal of Raft peer %s: %w", id, cmp.Or(cause, err))
 	}
 	return nil
 }

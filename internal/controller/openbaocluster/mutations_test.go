@@ -191,6 +191,25 @@ func TestRemovePeerOutlastsOutdatedAutopilotState(t *testing.T) {
 	g.Expect(state.Servers).NotTo(gomega.HaveKey("bao-1"))
 }
 
+func TestRemovePeerReportsWhyItCannotConfirmRemoval(t *testing.T) {
+	g, f := gomega.NewWithT(t), newNodeFixture(t, &v1alpha1.OpenBaoCluster{})
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	var reads atomic.Int32
+	f.recordOpenBaoWrites(t, func(w http.ResponseWriter, r *http.Request) {
+		if r.Method != http.MethodGet {
+			respondWith(`{}`)(w, r)
+			return
+		}
+		if reads.Add(1) > 1 {
+			cancel()
+		}
+		w.WriteHeader(http.StatusForbidden)
+	})
+	g.Expect(f.membership().removePeer(ctx, "bao-1")).To(gomega.MatchError(isUnauthorized, "isUnauthorized"))
+	g.Expect(reads.Load()).To(gomega.BeNumerically(">", 1))
+}
+
 func TestStepDownUsesLoginToken(t *testing.T) {
 	g, f := gomega.NewWithT(t), newNodeFixture(t, &v1alpha1.OpenBaoCluster{})
 	ctx, readLog := captureLog(t)

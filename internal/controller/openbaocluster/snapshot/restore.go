@@ -1,6 +1,7 @@
 package snapshot
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -130,12 +131,28 @@ func Restore(ctx context.Context, store Store, s Selection, server Server) (Resu
 		return Result{}, fmt.Errorf("restoring %s: %w", result.File, err)
 	}
 	// OpenBao responds before it loads the snapshot.
-	err = wait.PollUntilContextTimeout(ctx, time.Second/2, restoreTimeout, true, func(ctx context.Context) (bool, error) {
-		_, health, err := server.newLeaderClient(ctx)
-		return err == nil && health.ClusterID == s.ClusterID, nil
-	})
-	if err != nil {
+	if err := server.waitForClusterID(ctx, s.ClusterID); err != nil {
 		return Result{}, fmt.Errorf("waiting for OpenBao to load %s: %w", result.File, err)
 	}
 	return result, nil
+}
+
+// waitForClusterID waits until the leader reports id. After a timeout, it returns the reason why the
+// last complete attempt failed.
+func (s Server) waitForClusterID(ctx context.Context, id string) error {
+	var cause error
+	err := wait.PollUntilContextTimeout(ctx, time.Second/2, restoreTimeout, true, func(ctx context.Context) (bool, error) {
+		_, health, err := s.newLeaderClient(ctx)
+		if err == nil && health.ClusterID != id {
+			err = fmt.Errorf("the leader reports the cluster ID %s instead of %s", health.ClusterID, id)
+		}
+		if ctx.Err() == nil {
+			cause = err
+		}
+		return err == nil, nil
+	})
+	if err != nil {
+		return cmp.Or(cause, err)
+	}
+	return nil
 }

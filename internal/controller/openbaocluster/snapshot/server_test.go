@@ -2,6 +2,7 @@ package snapshot
 
 import (
 	"cmp"
+	"context"
 	"encoding/pem"
 	"errors"
 	"fmt"
@@ -10,11 +11,15 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/baokms/baokms/internal/baoclient"
 )
+
+const standbyClusterID = "0b1f6c2e-7d3a-4c59-9e80-5a6b7c8d9e0f"
 
 // startStandby starts a node that reports leaderAddress as the leader, or itself if that is empty,
 // and redirects snapshot requests to redirectAddress.
@@ -25,7 +30,7 @@ func startStandby(t *testing.T, leaderAddress, redirectAddress string) Server {
 		case "/v1/sys/leader":
 			fmt.Fprintf(w, `{"leader_address": %q}`, cmp.Or(leaderAddress, "https://"+r.Host))
 		case "/v1/sys/health":
-			fmt.Fprint(w, `{"cluster_id": "0b1f6c2e-7d3a-4c59-9e80-5a6b7c8d9e0f"}`)
+			fmt.Fprintf(w, `{"cluster_id": %q}`, standbyClusterID)
 		default:
 			http.Redirect(w, r, redirectAddress+r.URL.Path, http.StatusTemporaryRedirect)
 		}
@@ -57,5 +62,18 @@ func TestLeaderClientSendsNothingOverPlainHTTP(t *testing.T) {
 	}
 	if n := received.Load(); n != 0 {
 		t.Errorf("the server without TLS received %d requests", n)
+	}
+}
+
+func TestWaitForClusterIDReportsCauseOfTimeout(t *testing.T) {
+	t.Parallel()
+	server := startStandby(t, "", "")
+	if err := server.waitForClusterID(t.Context(), standbyClusterID); err != nil {
+		t.Errorf("waiting for the current cluster ID: %v", err)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+	defer cancel()
+	if err := server.waitForClusterID(ctx, "other"); err == nil || !strings.Contains(err.Error(), standbyClusterID) {
+		t.Errorf("waiting for another cluster ID returned %v, want an error with the current ID", err)
 	}
 }
