@@ -116,7 +116,8 @@ func (a *APIServer) launch(ctx context.Context) error {
 	c := command{
 		name: "kube-apiserver", path: bins.APIServer, args: append(a.flags(), a.options.Flags...), dir: a.options.WorkingDir,
 		logFile: filepath.Join(a.options.Dir, "kube-apiserver.log"),
-		env:     []string{"GOGC=off", "GOMEMLIMIT=1GiB"}, // short-lived servers rarely need garbage collection
+		// Short-lived servers rarely need garbage collection. A test with more live data must raise the limit.
+		env: []string{"GOGC=off", "GOMEMLIMIT=" + cmp.Or(os.Getenv("GOMEMLIMIT"), "1GiB")},
 	}
 	if name := a.options.Hostname; name != "" {
 		c.path, c.args = "unshare", append([]string{"--uts", "sh", "-c", `hostname "$0" && exec "$@"`, name, c.path}, c.args...)

@@ -20,6 +20,8 @@ import (
 // TestRewriteThroughput logs the rewrite rate for 100,000 Secrets and the rate of plain updates as
 // a baseline. It does not assert on either rate.
 func TestRewriteThroughput(t *testing.T) {
+	// The Secrets exceed the API server's default limit, above which it collects garbage continuously.
+	t.Setenv("GOMEMLIMIT", "4GiB")
 	c := kmstest.NewCluster(t)
 	n := c.StartNode(kmstest.FastRotationConfig("1s"))
 	config := testenv.RESTConfig(n.APIServer)
