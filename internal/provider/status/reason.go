@@ -43,12 +43,13 @@ const (
 
 // Remedies shared by several reasons.
 const (
-	seeProbeLog         = "see status.probe in the provider log for the cause and remedy"
-	waitForProbe        = "wait for the next probe; if the problem persists, " + seeProbeLog
-	checkAddress        = "verify that openbao.address points to the correct server; " + seeProbeLog
-	comparePolicy       = "compare the policy of the provider's token with the output of 'bao-kms-provider policy openbao'"
-	checkNetwork        = "check connectivity, DNS resolution and the TLS certificate for openbao.address from this node"
-	restoreStateFiles   = "restore the state file and the checkpoint of this node's newest generation; " + seeProbeLog
+	seeProbeLog       = "see status.probe in the provider log for the cause and remedy"
+	waitForProbe      = "wait for the next probe; if the problem persists, " + seeProbeLog
+	checkAddress      = "verify that openbao.address points to the correct server; " + seeProbeLog
+	comparePolicy     = "compare the policy of the provider's token with the output of 'bao-kms-provider policy openbao'"
+	checkNetwork      = "check connectivity, DNS resolution and the TLS certificate for openbao.address from this node"
+	restoreStateFiles = "restore the state file and the checkpoint of this node's newest generation, and restart the provider " +
+		"if that does not help; " + seeProbeLog
 	repairStateStorage  = "repair the storage of the state directory; the provider retries the save at each probe"
 	restoreKeyInOpenBao = "restore the original Transit key with all its versions" + identity.LostVersionHint
 

@@ -154,7 +154,7 @@ func (e *checkEnv) checkFirstStart(dirErr error) report.Check {
 	if dirErr != nil {
 		return newWarning(reasonNoStateDir, "no state file exists yet, and the state directory is missing",
 			"create the directory of state.path, owned by the provider's user with mode 0700, or "+
-				"run systemd-tmpfiles --create openbao-kms.conf")
+				"run systemd-tmpfiles --create; then restart the provider if it is running")
 	}
 	if e.isStateDirReadOnly() {
 		return newFailure(reasonReadOnly,

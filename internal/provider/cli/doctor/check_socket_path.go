@@ -150,7 +150,7 @@ func diagnoseSocketPathError(field, path string, err error) report.Check {
 	if p.Code == files.Missing {
 		return newWarning(reasonNoSocketDir, "the directory of "+field+" does not exist",
 			"create it, owned by the provider's user or root with mode 0750, or run "+
-				"systemd-tmpfiles --create openbao-kms.conf")
+				"systemd-tmpfiles --create; then restart the provider if it is running")
 	}
 	next := p.NextStep
 	var st unix.Stat_t
