@@ -54,6 +54,11 @@ const logHint = "check the logs of kube-apiserver and of the service that starts
 
 // waitUntilSettled waits for an API server that is starting, or whose files someone else has changed.
 func (i *installer) waitUntilSettled(ctx context.Context, o observation) (err error) {
+	if o.local.err == nil { // A start, unlike a reload, succeeds with a provider that does not work.
+		if err := i.checkEarlierProviders(ctx, o, o.Current); err != nil {
+			return err
+		}
+	}
 	i.Log("Wait for the API server to run with its current files")
 	if i.apiServer.hasSettings && i.isRunningWithoutSettings(o.local) && !i.DryRun {
 		err = i.platform.restart(ctx) // an interrupted repair has added the settings

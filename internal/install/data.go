@@ -29,6 +29,8 @@ type storedData struct {
 	paths map[string]string
 	// keys lists the keys of this provider that the live objects need.
 	keys []report.Key
+	// seeds holds the seeds that those keys have encrypted.
+	seeds *evidence.Seeds
 }
 
 // readData scans the first member. All members have the same live objects.
@@ -40,14 +42,23 @@ func (i *installer) readData(ctx context.Context) (storedData, error) {
 type storedFormat struct{ path, prefix string }
 
 func (i *installer) scanMember(ctx context.Context, member string) (storedData, error) {
-	counts := map[storedFormat]int64{}
-	scan, err := i.datastore.scanMember(ctx, member, evidence.Options{OnLiveValue: func(path, value []byte) {
-		counts[storedFormat{string(path), string(encryptionconfig.FindPrefix(value))}]++
-	}})
+	counts, seeds, names := map[storedFormat]int64{}, evidence.NewSeeds(false), i.spec.listProviderNames()
+	scan, err := i.datastore.scanMember(ctx, member, evidence.Options{
+		OnLiveValue: func(path, value []byte) {
+			counts[storedFormat{string(path), string(encryptionconfig.FindPrefix(value))}]++
+		},
+		OnEnvelope: func(e evidence.Envelope) {
+			if e.Live && e.TransitVersion > 0 && slices.Contains(names, string(e.ProviderName)) {
+				seeds.Add(e)
+			}
+		},
+	})
 	if err != nil {
 		return storedData{}, err
 	}
-	return i.spec.newStoredData(scan, counts), nil
+	data := i.spec.newStoredData(scan, counts)
+	data.seeds = seeds
+	return data, nil
 }
 
 func (s *spec) newStoredData(scan evidence.Evidence, counts map[storedFormat]int64) storedData {
@@ -61,7 +72,7 @@ func (s *spec) newStoredData(scan evidence.Evidence, counts map[storedFormat]int
 	}
 	slices.SortFunc(data.objects, func(a, b transition.Objects) int { return strings.Compare(a.String(), b.String()) })
 	for _, usage := range scan.KeyUsage {
-		if usage.Live > 0 && s.hasProviderName(usage.ProviderName) {
+		if usage.Live > 0 && slices.Contains(s.listProviderNames(), usage.ProviderName) {
 			data.keys = append(data.keys, report.Key{KeyIDHash: usage.KeyIDHash, TransitVersion: int(usage.TransitVersion)})
 		}
 	}

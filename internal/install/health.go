@@ -67,6 +67,10 @@ func (i *installer) checkHealth(ctx context.Context, startup []report.Check, o o
 			return fault
 		}
 	}
+	if facts.Nodes[0].Provider == nil {
+		results, err := i.decryptSeeds(ctx, o.data)
+		return cmp.Or(err, results.checkDecrypted(), peerErr)
+	}
 	return peerErr
 }
 
@@ -104,9 +108,9 @@ func (i *installer) observeHealth(ctx context.Context, startup []report.Check, o
 }
 
 // readProvider returns the facts in the provider's report. If the report socket is disabled or does not
-// answer, it returns nil, and the API server's KMS health check shows whether the provider works.
+// answer, it returns nil. The API server's KMS health check and decryptSeeds then show whether the provider works.
 func (i *installer) readProvider(ctx context.Context) *health.Provider {
-	path := i.spec.readInstalledSockets().ReportSocketPath
+	path := i.spec.readInstalledConfig().Server.ReportSocketPath
 	if path == "" {
 		return nil
 	}

@@ -109,6 +109,8 @@ type installer struct {
 	datastore datastore
 	// hasPredictedSettings is true once a dry run has skipped adding the settings.
 	hasPredictedSettings bool
+	// hasPredictedRepair is true once a dry run has skipped a repair.
+	hasPredictedRepair bool
 	// lastSeen is the summary of the peers on which the last decision was based.
 	lastSeen string
 }
@@ -259,6 +261,7 @@ func (i *installer) converge(ctx context.Context) error {
 		previous, i.hasAdvanced = step, true
 		if i.DryRun {
 			o.Facts, i.result.Stage = o.Predict(step), step.Layout.Stage(i.spec.final.layout())
+			i.hasPredictedRepair = i.hasPredictedRepair || step.Action == transition.Repair
 		} else {
 			o, err = i.observe(ctx)
 		}

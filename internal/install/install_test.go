@@ -71,3 +71,21 @@ func TestFailedUpdateOfLostFileIsNotKeptAsAnEdit(t *testing.T) {
 	g.Expect(restoreBackups(current.Target)).To(gomega.Succeed())
 	g.Expect(os.ReadFile(current.Target)).To(gomega.Equal(current.Content))
 }
+
+func TestLostStateOrReportSocketRequiresRestart(t *testing.T) {
+	dir, s := t.TempDir(), newTestSpec()
+	target, lost := filepath.Join(dir, bundle.ConfigFile), filepath.Join(dir, "lost")
+	s.Files = append(s.Files, bundle.File{Name: bundle.ConfigFile, Target: target})
+	for content, want := range map[string]bool{
+		"{state: {path: " + dir + "}, server: {reportSocketPath: " + dir + "}}":  false,
+		"{state: {path: " + dir + "}, server: {reportSocketPath: " + lost + "}}": true,
+		"state: {path: " + dir + "}":  false,
+		"state: {path: " + lost + "}": true,
+		"state: {mode: memory}":       false,
+		"[invalid":                    false,
+	} {
+		g := gomega.NewWithT(t)
+		g.Expect(os.WriteFile(target, []byte(content), 0o600)).To(gomega.Succeed())
+		g.Expect(s.readInstalledConfig().hasLostFiles()).To(gomega.Equal(want), content)
+	}
+}

@@ -9,8 +9,6 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
-
-	"github.com/baokms/baokms/internal/health"
 )
 
 // checkMounts refuses an API server that still mounts a directory which was deleted or moved, and then
@@ -34,7 +32,7 @@ func (i *installer) checkMounts(ctx context.Context, o observation) error {
 // prepareRestart returns an error unless a new API server process would work. The running one may have
 // the only copy of a key in its cache.
 func (i *installer) prepareRestart(ctx context.Context, o observation) error {
-	if err := i.checkEarlierProviders(ctx, nil, o.Current); err != nil {
+	if err := i.checkEarlierProviders(ctx, o, o.Current); err != nil {
 		return err
 	}
 	if o.Current.Uses(i.spec.socketPath) {
@@ -42,7 +40,7 @@ func (i *installer) prepareRestart(ctx context.Context, o observation) error {
 			return err
 		}
 	}
-	if err := checkStoredVersions(health.Node{Name: i.result.Node, Provider: i.readProvider(ctx)}, o.data); err != nil {
+	if err := i.checkStoredVersions(ctx, o.data); err != nil {
 		return err
 	}
 	return i.restoreEarlierMarker()

@@ -35,7 +35,8 @@ func (i *installer) predictStep(ctx context.Context, o observation, step transit
 			return err
 		}
 	}
-	if o.local.err != nil {
+	// Before a repair, the API server may be unable to read what the following checks need.
+	if o.local.err != nil || i.hasPredictedRepair {
 		return nil
 	}
 	// After a restore, another tool's ownership must not keep the data from being encrypted again.
@@ -55,7 +56,7 @@ func (i *installer) predictStep(ctx context.Context, o observation, step transit
 	if isIdle || i.isPredicting() {
 		return nil
 	}
-	return checkStoredVersions(health.Node{Name: i.result.Node, Provider: i.readProvider(ctx)}, o.data)
+	return i.checkStoredVersions(ctx, o.data)
 }
 
 // checkResourceNames refuses a misspelled resource, for which the API server would encrypt nothing.
@@ -114,25 +115,43 @@ func findInstance(key encryptionconfig.Key) (config.Instance, bool) {
 	return instance, key.Material == instance.SocketPath()
 }
 
-// listAddedProviders returns the providers from before a key migration that a step adds to the API server.
-func listAddedProviders(from, to transition.Layout, ownSocket string) (added []config.Instance) {
-	for _, key := range to.ListKeys() {
+// listEarlierProviders returns the providers from before a key migration that a layout uses.
+func listEarlierProviders(layout transition.Layout, ownSocket string) (earlier []config.Instance) {
+	for _, key := range layout.ListKeys() {
 		instance, isProvider := findInstance(key)
-		if isProvider && key.Material != ownSocket && !from.Uses(key.Material) && !slices.Contains(added, instance) {
-			added = append(added, instance)
+		if isProvider && key.Material != ownSocket && !slices.Contains(earlier, instance) {
+			earlier = append(earlier, instance)
 		}
 	}
-	return added
+	return earlier
 }
 
-// checkEarlierProviders checks the providers from before a key migration that are in to, but not in from.
-func (i *installer) checkEarlierProviders(ctx context.Context, from, to transition.Layout) error {
-	for _, earlier := range listAddedProviders(from, to, i.spec.socketPath) {
-		if err := i.checkEarlierProvider(ctx, earlier); err != nil {
+// checkEarlierProviders checks the providers from before a key migration in a layout that the API server
+// must load.
+func (i *installer) checkEarlierProviders(ctx context.Context, o observation, layout transition.Layout) error {
+	for _, earlier := range listEarlierProviders(layout, i.spec.socketPath) {
+		err := i.checkEarlierProvider(ctx, earlier)
+		if err != nil && o.isOnlyUser(earlier.SocketPath()) {
+			return refuse("%s still lists the earlier provider %s, which does not work; no stored object or other API server "+
+				"needs it, so move that file away and run the command again", i.apiServer.configPath, earlier.Name())
+		}
+		if err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// isOnlyUser reports whether this node has missed the end of a key migration: its file lists the provider
+// at socket, but no peer's file does, and no object needs it.
+func (o observation) isOnlyUser(socket string) bool {
+	for _, key := range o.Current.ListKeys() {
+		if key.Material == socket && slices.ContainsFunc(o.Data, func(d transition.Objects) bool { return d.Prefix == key.Prefix() }) {
+			return false
+		}
+	}
+	mayUse := func(p transition.Peer) bool { return p.Layout == nil || p.Layout.Uses(socket) }
+	return o.Current.Uses(socket) && len(o.Peers) > 0 && !slices.ContainsFunc(o.Peers, mayUse)
 }
 
 // checkEarlierProvider refuses a provider that does not work. The API server would reject a file that lists
@@ -158,7 +177,12 @@ func (i *installer) checkEarlierProvider(ctx context.Context, earlier config.Ins
 
 // checkStoredVersions refuses if an object needs a key version that the provider cannot decrypt. A
 // running API server can hide that with its cache, until it reloads or restarts.
-func checkStoredVersions(node health.Node, data storedData) error {
+func (i *installer) checkStoredVersions(ctx context.Context, data storedData) error {
+	node := health.Node{Name: i.result.Node, Provider: i.readProvider(ctx)}
+	if node.Provider == nil {
+		results, err := i.decryptSeeds(ctx, data)
+		return cmp.Or(err, results.checkRejected())
+	}
 	for _, finding := range health.Assess(health.Facts{Nodes: []health.Node{node}, Data: data.describe()}).Findings {
 		if finding.Check == health.CheckDataVersions && finding.Result == report.Fail {
 			check := finding.AsCheck(health.TransitKey{})
@@ -190,10 +214,11 @@ func checkKnownKey(provider *health.Provider, o observation) error {
 	for _, peer := range o.cluster.peers {
 		used = append(used, peer.keyIDHashes...)
 	}
-	if provider == nil || len(used) == 0 ||
-		slices.ContainsFunc(provider.Versions, func(v report.Snapshot) bool { return slices.Contains(used, v.KeyIDHash) }) {
+	if len(used) == 0 || slices.ContainsFunc(provider.Versions, func(v report.Snapshot) bool { return slices.Contains(used, v.KeyIDHash) }) {
 		return nil
 	}
-	return refuse("the provider knows none of the keys that this cluster uses, so the bundle belongs to another cluster or OpenBao; " +
-		"see the troubleshooting section of docs/install/kubeadm.md")
+	return errUnknownKeys
 }
+
+var errUnknownKeys = refuse("the provider knows none of the keys that this cluster uses, so the bundle belongs to another cluster or " +
+	"OpenBao; see the troubleshooting section of docs/install/kubeadm.md")

@@ -76,25 +76,42 @@ func TestEtcdDataDirectoryComesFromItsManifest(t *testing.T) {
 	}
 }
 
-func TestOnlyAddedEarlierProvidersAreChecked(t *testing.T) {
-	newKey := func(socket string) encryptionconfig.Key {
-		return encryptionconfig.Key{Type: encryptionconfig.KMSv2, Name: "prod", Material: socket}
+func newKMSKey(name, socket string) encryptionconfig.Key {
+	return encryptionconfig.Key{Type: encryptionconfig.KMSv2, Name: name, Material: socket}
+}
+
+func TestListEarlierProvidersOmitsOtherPlugins(t *testing.T) {
+	own, earlier := newKMSKey("key3", "/run/openbao-kms/kms-3.sock"), newKMSKey("key2", "/run/openbao-kms/kms-2.sock")
+	layout := transition.Layout{"secrets": {earlier, own, newKMSKey("other", "/kms/plugin.sock")}, "configmaps": {earlier}}
+	if got := listEarlierProviders(layout, own.Material); !slices.Equal(got, []config.Instance{2}) {
+		t.Errorf("listEarlierProviders() = %v, want only instance 2", got)
 	}
-	own, earlier, foreign := newKey("/run/openbao-kms/kms-3.sock"), newKey("/run/openbao-kms/kms-2.sock"), newKey("/kms/plugin.sock")
-	newLayout := func(keys ...encryptionconfig.Key) transition.Layout { return transition.Layout{"secrets": keys} }
+}
+
+func TestFileWithStoppedProviderIsDiscardedOnlyIfNothingNeedsIt(t *testing.T) {
+	own, stopped := newKMSKey("own", "/run/openbao-kms/kms-999.sock"), newKMSKey("stopped", "/run/openbao-kms/kms-998.sock")
+	before, both, after := transition.Layout{"secrets": {stopped}}, transition.Layout{"secrets": {stopped, own}}, transition.Layout{"secrets": {own}}
+	finished := []transition.Peer{{Layout: after}}
+	storedWith := func(key encryptionconfig.Key) []transition.Objects {
+		return []transition.Objects{{Resource: "secrets", Prefix: key.Prefix(), Count: 1}}
+	}
+	const discard, start = "move that file away", "systemctl enable --now bao-kms-provider-998"
 	for _, test := range []struct {
-		name     string
-		from, to transition.Layout
-		want     []config.Instance
+		name  string
+		facts transition.Facts
+		want  string
 	}{
-		{"added", newLayout(own), newLayout(own, earlier), []config.Instance{2}},
-		{"the API server has no file", nil, newLayout(own, earlier), []config.Instance{2}},
-		{"already listed", newLayout(earlier, own), newLayout(own, earlier), nil},
-		{"the bundle's provider, which the step starts", newLayout(earlier), newLayout(earlier, own), nil},
-		{"another plugin", newLayout(own), newLayout(own, foreign), nil},
+		{"the node missed the migration", transition.Facts{Current: before, Peers: finished, Data: storedWith(own)}, discard},
+		{"an object needs it", transition.Facts{Current: before, Peers: finished, Data: storedWith(stopped)}, start},
+		{"a peer lists it", transition.Facts{Current: before, Peers: []transition.Peer{{Layout: both}}, Data: storedWith(own)}, start},
+		{"a peer is unknown", transition.Facts{Current: before, Peers: []transition.Peer{{}}, Data: storedWith(own)}, start},
+		{"no peer was found", transition.Facts{Current: before, Data: storedWith(own)}, start},
+		{"the step adds it", transition.Facts{Current: after, Peers: finished, Data: storedWith(stopped)}, start},
 	} {
-		if got := listAddedProviders(test.from, test.to, own.Material); !slices.Equal(got, test.want) {
-			t.Errorf("%s: listAddedProviders() = %v, want %v", test.name, got, test.want)
+		i := &installer{spec: &spec{socketPath: own.Material}, apiServer: &apiServer{}}
+		err := i.checkEarlierProviders(t.Context(), observation{Facts: test.facts}, both)
+		if !IsRefusal(err) || !strings.Contains(err.Error(), test.want) {
+			t.Errorf("%s: got %v, want a refusal with %q", test.name, err, test.want)
 		}
 	}
 }

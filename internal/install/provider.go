@@ -18,6 +18,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/baokms/baokms/internal/bundle"
+	"github.com/baokms/baokms/internal/provider/config"
 )
 
 // updateMarkerPath exists during an update of the provider. It identifies the process that ran before
@@ -62,6 +63,9 @@ func (i *installer) installProvider(ctx context.Context) error {
 	if err := i.removePlaceholders(); err != nil {
 		return err
 	}
+	if err := i.defineSharedDirectories(); err != nil {
+		return err
+	}
 	archive, err := i.spec.Marshal()
 	if err != nil {
 		return err
@@ -70,7 +74,7 @@ func (i *installer) installProvider(ctx context.Context) error {
 	system, files := i.findOutdatedFiles(bundle.RoleSystem), i.findOutdatedFiles(bundle.RoleProvider)
 	isCurrent := isInstalled(record) && len(system)+len(files) == 0 && exists(i.spec.serviceFile().Target) &&
 		!exists(updateMarkerPath) && !i.usesOtherBinary(ctx)
-	if isCurrent && (!i.canStartProvider() || i.isProviderListening(ctx)) {
+	if isCurrent && (!i.canStartProvider() || i.isProviderListening(ctx) && !i.spec.readInstalledConfig().hasLostFiles()) {
 		return i.enableService(ctx)
 	}
 	if err := cmp.Or(checkRestartSpace(), readSources(files)); err != nil {
@@ -180,7 +184,7 @@ func readSources(files []bundle.File) (err error) {
 // checkInstalledSocket refuses to replace a provider that serves another socket. init recognizes an
 // earlier provider only by its socket, so a migration from a custom one reuses its files and service.
 func (s *spec) checkInstalledSocket() error {
-	if socket := s.readInstalledSockets().SocketPath; socket != "" && socket != s.socketPath {
+	if socket := s.readInstalledConfig().Server.SocketPath; socket != "" && socket != s.socketPath {
 		return refuse("%s configures a provider on %s, which the API server may still need; move that provider to %s "+
 			"and create new bundles with --migrate-from, or move the file away if it is unused",
 			s.File(bundle.ConfigFile).Target, socket, s.socketPath)
@@ -188,17 +192,28 @@ func (s *spec) checkInstalledSocket() error {
 	return nil
 }
 
-// sockets is part of the server section of the provider's configuration.
-type sockets struct{ SocketPath, ReportSocketPath string }
+// installedConfig is the part of the provider's configuration that names its files.
+type installedConfig struct {
+	Server struct{ SocketPath, ReportSocketPath string }
+	State  config.State
+}
 
-// readInstalledSockets returns the zero value if the node has no valid configuration.
-func (s *spec) readInstalledSockets() sockets {
-	var installed struct{ Server sockets }
+// readInstalledConfig returns the zero value if the node has no valid configuration. Unlike config.Load, it
+// accepts the fields of other versions.
+func (s *spec) readInstalledConfig() (installed installedConfig) {
 	content, err := os.ReadFile(s.File(bundle.ConfigFile).Target)
 	if err != nil || yaml.Unmarshal(content, &installed) != nil {
-		return sockets{}
+		return installedConfig{}
 	}
-	return installed.Server
+	installed.State.Path = cmp.Or(installed.State.Path, config.Default().State.Path)
+	return installed
+}
+
+// hasLostFiles reports whether a running provider lacks its state file or its report socket. Only a new
+// process creates them again.
+func (c installedConfig) hasLostFiles() bool {
+	return c.State.Path != "" && !c.State.InMemory() && !exists(c.State.Path) ||
+		c.Server.ReportSocketPath != "" && !exists(c.Server.ReportSocketPath)
 }
 
 // markUpdate records the running process before any file changes. The marker of an interrupted update
@@ -272,38 +287,39 @@ func (i *installer) restoreProviderFiles(ctx context.Context, targets []string) 
 }
 
 func (i *installer) createUserAndDirectories(ctx context.Context, files []bundle.File) error {
-	if err := i.createSharedDirectories(ctx); err != nil {
-		return err
-	}
 	for _, f := range files {
 		if err := i.installFile(f, writeFile); err != nil {
 			return err
 		}
 	}
+	definitions := []string{i.spec.File(bundle.TmpfilesFile).Target}
+	// systemd-tmpfiles would reset the owner of a directory that an earlier provider is using.
+	if i.spec.Instance > 1 && !exists(filepath.Dir(i.spec.socketPath)) {
+		definitions = slices.Insert(definitions, 0, sharedTmpfilesName)
+	}
 	return i.applyChange("Create the provider's user and directories", func() error {
 		if err := runCommand(ctx, "systemd-sysusers", i.spec.File(bundle.SysusersFile).Target); err != nil {
 			return err
 		}
-		return runCommand(ctx, "systemd-tmpfiles", "--create", i.spec.File(bundle.TmpfilesFile).Target)
+		return runCommand(ctx, "systemd-tmpfiles", append([]string{"--create"}, definitions...)...)
 	})
 }
 
-// createSharedDirectories creates the directories that all providers use, but only the first one's files define.
-func (i *installer) createSharedDirectories(ctx context.Context) error {
-	if i.spec.Instance <= 1 || exists(filepath.Dir(i.spec.socketPath)) {
+// sharedTmpfilesName is the first provider's file in tmpfiles.d. It also defines the directories that all
+// providers use.
+const sharedTmpfilesName = "openbao-kms.conf"
+
+// defineSharedDirectories replaces the first provider's tmpfiles.d file on a node that never had it or has
+// lost it. The sockets' directory would otherwise be missing after the next boot.
+func (i *installer) defineSharedDirectories() error {
+	target := filepath.Join(filepath.Dir(i.spec.File(bundle.TmpfilesFile).Target), sharedTmpfilesName)
+	if i.spec.Instance <= 1 || exists(target) || exists("/usr/lib/tmpfiles.d/"+sharedTmpfilesName) {
 		return nil
 	}
-	const file = "openbao-kms.conf"
-	if !exists("/etc/tmpfiles.d/"+file) && !exists("/usr/lib/tmpfiles.d/"+file) {
-		return refuse("a bundle from a key migration needs the first provider's directories; install the provider's package, "+
-			"or copy %s in /etc/sysusers.d and /etc/tmpfiles.d from another control-plane node", file)
-	}
-	return i.applyChange("Create the first provider's user and directories", func() error {
-		if err := runCommand(ctx, "systemd-sysusers", file); err != nil {
-			return err
-		}
-		return runCommand(ctx, "systemd-tmpfiles", "--create", file)
-	})
+	content := fmt.Appendf(nil, "# The directories that all instances of bao-kms-provider share.\n"+
+		"d %[1]s 0750 %[3]s %[4]s -\nd %[2]s 0750 root %[4]s -\n",
+		filepath.Dir(i.spec.socketPath), filepath.Dir(i.spec.configPath), providerUser, i.spec.File(bundle.FinalFile).Group)
+	return i.installFile(bundle.File{Target: target, Mode: 0o644, Content: content}, writeFile)
 }
 
 func (i *installer) configureAndStartProvider(ctx context.Context, files []bundle.File) error {
@@ -325,7 +341,7 @@ func (i *installer) configureAndStartProvider(ctx context.Context, files []bundl
 		return err
 	}
 	needsRestart := len(files) > 0 || isOutdated(i.spec.serviceFile(), i.saved) ||
-		i.hasRestartedDuringUpdate(ctx) || i.usesOtherBinary(ctx)
+		i.hasRestartedDuringUpdate(ctx) || i.usesOtherBinary(ctx) || i.spec.readInstalledConfig().hasLostFiles()
 	if !i.isProviderListening(ctx) {
 		// A pod can run without a socket, if it mounts a deleted directory.
 		mayRun := i.canStartProvider() && exists(i.spec.serviceFile().Target)

@@ -74,9 +74,14 @@ func newSpec(b *bundle.Bundle) (*spec, error) {
 
 func (s *spec) serviceFile() bundle.File { return s.FilesWithRole(bundle.RoleService)[0] }
 
-// hasProviderName reports whether name refers to this provider in one of the resource groups.
-func (s *spec) hasProviderName(name string) bool {
-	return slices.ContainsFunc(s.final.config.Providers(), func(p encryptionconfig.Provider) bool { return p.IsKMS() && p.Name == name })
+// listProviderNames returns the names by which the resource groups refer to this provider.
+func (s *spec) listProviderNames() (names []string) {
+	for _, p := range s.final.config.Providers() {
+		if p.IsKMS() {
+			names = append(names, p.Name)
+		}
+	}
+	return names
 }
 
 // newFacts returns the part of the facts that the bundle and the operator determine.

@@ -1,6 +1,7 @@
 package install
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -48,7 +49,7 @@ func (i *installer) prepareStep(ctx context.Context, o observation, step transit
 // checkObstacles names the faults that no step repairs, and that would otherwise only cause a timeout.
 func (i *installer) checkObstacles(ctx context.Context, o observation, step transition.Step) error {
 	if i.spec.Instance > 1 && i.local.checkReady(ctx) != nil {
-		if err := i.checkEarlierProviders(ctx, nil, step.Layout); err != nil {
+		if err := i.checkEarlierProviders(ctx, o, step.Layout); err != nil {
 			return err
 		}
 	}
@@ -75,8 +76,11 @@ func (i *installer) applyStep(ctx context.Context, o observation, step transitio
 	if step.Action == transition.RemoveKeys && i.goalPath != i.spec.configPath {
 		return i.removeSettings(ctx)
 	}
-	if err := i.checkEarlierProviders(ctx, o.Current, step.Layout); err != nil {
-		return err
+	// Restoring the files that the API server has loaded does not depend on a reload.
+	if !step.Layout.Equal(o.Current) {
+		if err := i.checkEarlierProviders(ctx, o, step.Layout); err != nil {
+			return err
+		}
 	}
 	content, err := i.spec.renderLayout(step.Layout, o.file, i.goal)
 	if err != nil {
@@ -112,10 +116,20 @@ func (i *installer) prepareProvider(ctx context.Context, o observation, step tra
 		if err := checkSameKeys(o.local, o.cluster.peers); err != nil && !i.isPredicting() {
 			return err
 		}
+		if i.hasPredictedRepair { // the API server may be unable to read the shared settings
+			return nil
+		}
 		// Every node now has the files that the settings refer to.
 		return i.platform.shareSettings(ctx, true)
 	case !o.Current.WritesWith(i.spec.socketPath) && !i.isPredicting():
-		return checkKnownKey(i.readProvider(ctx), o)
+		if provider := i.readProvider(ctx); provider != nil {
+			return checkKnownKey(provider, o)
+		}
+		// A repair must proceed if only some objects are unreadable.
+		results, err := i.decryptSeeds(ctx, o.data)
+		if err != nil || results.rejectsAll(o.data.keys) {
+			return cmp.Or(err, errUnknownKeys)
+		}
 	}
 	return nil
 }

@@ -221,13 +221,6 @@ func (c *cluster) admitNode(ctx context.Context, _ Step) error {
 		return errImpossible
 	}
 	h := c.bootHost(len(c.machines) - 1) // The workstation and the oracle have no number.
-
-	// The bundle of a key migration needs the directories of the first provider.
-	if c.current > 1 {
-		for _, path := range []string{"/etc/sysusers.d/openbao-kms.conf", "/etc/tmpfiles.d/openbao-kms.conf"} {
-			h.writeFile(path, c.hosts[0].readFile(path))
-		}
-	}
 	return c.runInit(ctx, "--nodes "+h.name)
 }
 
