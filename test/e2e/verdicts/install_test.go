@@ -69,6 +69,31 @@ func TestInstallPredictsFaultsAsRoot(t *testing.T) {
 	assertResult(t, "Secret whose key was removed", dryRun(), 4, "secrets (1 with "+removedKeyPrefix+")")
 }
 
+func TestInstallWithoutReportFindsRetiredVersionAsRoot(t *testing.T) {
+	prereq.RequireRoot(t, "give each node its own mount namespace, and to run install")
+	t.Parallel()
+	c := newCluster(t)
+	c.reconfigureProvider("server.reportSocketPath", "")
+	c.start(kmsOnly)
+	c.rotate()
+	c.createSecret()
+	c.registerMembers()
+	c.waitForVerdict(state{}, install)
+
+	// The API server still has the first Secret's key in its cache, and shows no fault.
+	c.SetMinVersion("encryption", 2)
+	c.changeRegistry("retire-versions", "--before-version", "2")
+	c.waitForCheck("/readyz", true)
+	c.waitForVerdict(state{isBroken: true, mentions: map[observer]string{install: "cannot decrypt secrets that need version 1"}}, install)
+	if c.askOracle() == nil {
+		t.Error("the oracle can still read the first Secret")
+	}
+
+	c.restoreVersions("1")
+	c.waitForVerdict(state{}, install)
+	must.Succeed(t, c.askOracle())
+}
+
 func TestInstallChecksSpaceInCustomEtcdDirectoryAsRoot(t *testing.T) {
 	prereq.RequireRoot(t, "give each node its own mount namespace, and to run install")
 	t.Parallel()
