@@ -104,7 +104,7 @@ func newRun(ctx context.Context, o Options) (*run, error) {
 	r.report = &output.Report{
 		Provider: &report.Provider{Name: r.ProviderName, Version: r.Build.Version, Fingerprint: r.config.Fingerprint()},
 		OpenBao:  &output.OpenBao{Namespace: r.Namespace, Changes: []output.OpenBaoChange{}},
-		Warnings: slices.Concat(r.describeIgnoredEnvironment(), r.describeIgnoredRemovals()),
+		Warnings: slices.Concat(r.describeIgnoredEnvironment(), r.describeIgnoredRemovals(), r.describeSiblings()),
 	}
 	r.report.Finalize(output.KindInit)
 	return r, nil
@@ -323,6 +323,9 @@ func (c *cluster) nextSteps(dir *directory, bundles []*bundle.Bundle) []output.S
 func (c *cluster) installStep(dir *directory) output.Step {
 	const followGuide = "Install each bundle on its node, as described in " + docsURL
 	switch {
+	case c.findSuccessor(c.instance) != "":
+		return output.Step{Text: "Use these bundles only to restore an older etcd backup, or if you have abandoned the key migration. See " +
+			docsURL + "migrate-key.md#run-init-after-a-migration"}
 	case c.isKeyMigration():
 		return output.Step{Text: fmt.Sprintf("%smigrate-key.md, with N=%d", followGuide, c.instance)}
 	case c.For == Talos:

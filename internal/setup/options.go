@@ -84,6 +84,8 @@ type Options struct {
 	saved savedFiles
 	// recovery is the content of the RecoverFrom file, or nil. openDirectory sets it.
 	recovery *recoverySource
+	// siblings holds the cluster's directories next to Dir. openDirectory sets it.
+	siblings []sibling
 	// unbindsRole is true if BoundCIDRs contained provision.AnyAddress. withRemovals sets it.
 	unbindsRole bool
 	// removedResources and dropsOldKeys hold the entries of Remove that do not concern the role.
@@ -244,7 +246,7 @@ func (o *Options) Flags() []Option {
 		{Name: "enroll", Value: &o.Enroll, perRun: true,
 			Help: "File with a node's request from 'bao-kms-provider tpm-request'; signs it and revokes the node's previous key"},
 		{Name: "dir", Value: &o.Dir, perRun: true,
-			Help: "Output directory; defaults to NAME"},
+			Help: "Output directory; defaults to NAME, and is required after a key migration"},
 		{Name: "for", Value: &o.For, immutable: true, Choices: []string{Systemd, StaticPod, K3s, RKE2, Talos},
 			Help: "Deployment type: systemd or static-pod (both for kubeadm), k3s, rke2 or talos"},
 		{Name: "image", Value: &o.Image, requiredIf: withPod, Example: "registry.example.net/bao-kms-provider:v1.0.0",

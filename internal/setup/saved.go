@@ -35,12 +35,16 @@ func (o Options) openDirectory() (_ Options, dir *directory, err error) {
 			return o, nil, err
 		}
 	}
+	o.siblings = o.findSiblings()
 	if o.Dir == "" {
 		migration := o.withMigrationSource()
 		if o.recovery != nil {
 			migration.instance = o.recovery.config.Instance()
 		}
 		o.Dir, o.source = migration.instanceName(), migration.source
+		if err := o.checkDefaultDirectory(migration.instance); err != nil {
+			return o, nil, err
+		}
 	}
 	if dir, err = readDirectory(o.Dir); err != nil {
 		return o, nil, err
