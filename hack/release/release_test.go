@@ -124,13 +124,17 @@ func testVerification(t *testing.T, r release) {
 		modify = `modify() { echo x | cat "$1" - > modified; mv modified "$1"; }` + "\n"
 		// unlisted leaves intact files beside one whose name is not in SHA256SUMS.
 		unlisted = "echo other > bao-kms-provider-v9.0.0-linux-amd64.tar.gz\n"
-		forged   = "modify bao-kms-provider_*.deb; rm SHA256SUMS; sha256sum b* c* i* > SHA256SUMS\n"
+		// truncated adds a file whose name is the beginning of a listed one.
+		truncated = `for file in bao-kms-provider-*.tar.gz; do echo other > "${file%.gz}"; done` + "\n"
+		forged    = "modify bao-kms-provider_*.deb; rm SHA256SUMS; sha256sum b* c* i* > SHA256SUMS\n"
 	)
 	for _, c := range []struct{ name, script, wantError string }{
 		{"intact release", sums + signature + quickStart, ""},
 		{"partial download", "rm *.rpm *-image.tar install.yaml\n" + sums + quickStart, ""},
 		{"modified package", "modify bao-kms-manager_*.deb\n" + sums, ".deb: FAILED"},
 		{"unlisted file", unlisted + sums, "no properly formatted"},
+		{"unlisted file with part of a listed name", truncated + sums, "no properly formatted"},
+		{"quick start with part of a listed name", truncated + quickStart, "no properly formatted"},
 		{"quick start with a modified archive", "modify bao-kms-provider-*.tar.gz\n" + quickStart, ".tar.gz: FAILED"},
 		{"quick start with an unlisted archive", unlisted + quickStart, "no properly formatted"},
 		{"quick start without checksums", "rm SHA256SUMS\n" + quickStart, "SHA256SUMS"},
