@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync"
 	"time"
 )
 
@@ -14,7 +15,9 @@ type Fault string
 const (
 	// faultDuration exceeds the provider's request timeout and probe interval.
 	faultDuration = 8 * time.Second
-	diskSize      = "1G"
+	// minRestartDelay is how long a killed process is certain to be down.
+	minRestartDelay = time.Second
+	diskSize        = "1G"
 )
 
 // injection is a fault on one machine. The script inject fails unless the fault has taken effect, as when
@@ -22,6 +25,13 @@ const (
 type injection struct {
 	machine        *machine
 	inject, repair string
+}
+
+func (i injection) minDuration() time.Duration {
+	if i.repair == "" {
+		return minRestartDelay
+	}
+	return faultDuration
 }
 
 // faults returns the injection of each fault for the host that a step selects.
@@ -61,7 +71,7 @@ func findProcess(service string) string {
 
 // kill needs no repair, because systemd restarts the service.
 func kill(m *machine, service string) injection {
-	return injection{m, findProcess(service) + "kill -KILL $pid; while [ -e /proc/$pid/exe ]; do sleep 0.05; done", "true"}
+	return injection{m, findProcess(service) + "kill -KILL $pid; while [ -e /proc/$pid/exe ]; do sleep 0.05; done", ""}
 }
 
 func pause(m *machine, service string) injection {
@@ -84,28 +94,39 @@ func expectNoRoute(address string) string {
 	return fmt.Sprintf("curl --silent --max-time 0.5 %s:1 || [ $? = 28 ]", address)
 }
 
-// startFault injects a step's fault, if any, in the background. The result waits until it is repaired, and
-// reports whether it had an effect.
+// startFault injects a step's fault, if any: before it returns if the step has no delay, and otherwise in the
+// background. The result cancels a fault that is not due yet, or waits until it is repaired. It reports whether
+// the fault was in effect while a command ran.
 func (c *cluster) startFault(s Step) (finish func() bool) {
 	if s.Fault == "" {
 		return func() bool { return false }
 	}
 	fault, ctx := faults[s.Fault](c, pick(c.listMembers(), s.FaultNode)), c.t.Context()
-	done := make(chan bool, 1)
-	go func() {
-		sleep(ctx, time.Duration(s.AfterMillis)*time.Millisecond)
+	stepCtx, endStep := context.WithCancel(ctx)
+	injected := make(chan struct{})
+	var effect period
+	var group sync.WaitGroup
+	group.Go(func() {
+		if sleep(stepCtx, time.Duration(s.AfterMillis)*time.Millisecond); s.AfterMillis > 0 && stepCtx.Err() != nil {
+			return
+		}
 		hasEffect := fault.machine.execute(ctx, nil, fault.inject).exitCode == 0
 		c.transcript.Printf("%s on %s (effect: %t)", s.Fault, fault.machine.name, hasEffect)
+		close(injected)
 		if hasEffect {
+			effect = period{time.Now(), time.Now().Add(fault.minDuration())}
 			sleep(ctx, faultDuration)
 		}
 		fault.machine.execute(ctx, nil, fault.repair)
-		done <- hasEffect
-	}()
+	})
+	if s.AfterMillis == 0 {
+		<-injected
+	}
 	return func() bool {
-		hasEffect := <-done
+		endStep()
+		group.Wait()
 		c.waitForServers()
-		return hasEffect
+		return slices.ContainsFunc(c.machines, func(m *machine) bool { return slices.ContainsFunc(m.commands, effect.overlaps) })
 	}
 }
 

@@ -13,6 +13,7 @@ const (
 	// The probabilities are per step, per round or per history.
 	slipProbability             = 0.15
 	faultProbability            = 0.2
+	earlyFaultProbability       = 0.6
 	overlapProbability          = 0.3
 	recoveryProbability         = 0.7
 	automaticRewriteProbability = 0.3
@@ -183,8 +184,9 @@ func (g generator) vary(steps []Step) (varied []Step) {
 		if all := listFaults(); action.isCommand && g.happens(faultProbability) {
 			s.Fault, s.FaultNode = all[g.IntN(len(all))], g.IntN(maxNodes)
 		}
-		if s.Fault != "" || s.Slip == Interrupted {
-			s.AfterMillis = g.IntN(1 + g.IntN(maxAfterMillis)) // Most commands finish within a second.
+		// Most commands finish within a second, so only a fault without a delay is certain to meet one.
+		if s.Fault != "" && !g.happens(earlyFaultProbability) || s.Slip == Interrupted {
+			s.AfterMillis = g.IntN(1 + g.IntN(maxAfterMillis))
 		}
 		varied = append(varied, s)
 	}

@@ -35,7 +35,8 @@ type Step struct {
 	Fault  Fault `json:"fault,omitempty"`
 	// FaultNode selects the node that Fault affects, like Node.
 	FaultNode int `json:"faultNode,omitempty"`
-	// AfterMillis is the time from the start of the step to its Fault or interruption.
+	// AfterMillis is the time from the start of the step to its Fault or interruption. With zero, the fault
+	// precedes the step's first command.
 	AfterMillis int `json:"afterMillis,omitempty"`
 }
 

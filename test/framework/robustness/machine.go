@@ -14,6 +14,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -30,6 +31,14 @@ type machine struct {
 	name, address string
 	// prologue precedes every script.
 	prologue string
+	// commands has the times of those in the transcript.
+	commands []period
+}
+
+type period struct{ start, end time.Time }
+
+func (p period) overlaps(other period) bool {
+	return p.start.Before(other.end) && other.start.Before(p.end)
 }
 
 func bootMachine(t *testing.T, transcript *log.Logger, name, address string) *machine {
@@ -68,9 +77,11 @@ func (m *machine) execute(ctx context.Context, stdin []byte, script string) resu
 	return result{cmd.ProcessState.ExitCode(), stdout.String(), stderr.String() + stdout.String()}
 }
 
-// run is like execute, but adds the script and its result to the transcript.
+// run is like execute, but adds the script and its result to the transcript. A machine runs one at a time.
 func (m *machine) run(ctx context.Context, stdin []byte, script string) result {
+	start := time.Now()
 	r := m.execute(ctx, stdin, script)
+	m.commands = append(m.commands, period{start, time.Now()})
 	output := strings.TrimSuffix(strings.ReplaceAll("\n"+r.output, "\n", "\n    "), "\n    ")
 	m.transcript.Printf("%s$ %s (exit code %d)%s", m.name, script, r.exitCode, output)
 	return r

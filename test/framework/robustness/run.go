@@ -120,11 +120,11 @@ func (r *run) perform(s Step) (summary string, violation *Violation) {
 	if ctx.Err() != nil {
 		r.t.Fatalf("the step %s has not finished after %s", s, stepTimeout)
 	}
-	if hadFault {
-		r.count(string(s.Fault))
-	}
 	if errors.Is(err, errImpossible) {
 		return "impossible", nil
+	}
+	if hadFault {
+		r.count(string(s.Fault))
 	}
 	if hasSlipped {
 		r.count(string(s.Slip))
