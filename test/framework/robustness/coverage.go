@@ -1,6 +1,7 @@
 package robustness
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -10,8 +11,8 @@ import (
 // Coverage counts what has happened in one or more histories. The zero value is empty.
 type Coverage struct {
 	Histories int
-	// Steps counts the steps that were possible, and Writes those of the client that were acknowledged.
-	Steps, Writes int
+	// Accepted and Refused count the steps that were possible, and Writes those of the client that were acknowledged.
+	Accepted, Refused, Writes int
 	// Events counts each action, slip and fault. An action that the product refused has the suffix
 	// " (refused)", and a step that the administrator took on its advice the prefix "advised: ".
 	Events map[string]int
@@ -21,7 +22,8 @@ type Coverage struct {
 
 // Add adds the counts of other.
 func (c *Coverage) Add(other Coverage) {
-	c.Histories, c.Steps, c.Writes = c.Histories+other.Histories, c.Steps+other.Steps, c.Writes+other.Writes
+	c.Histories, c.Writes = c.Histories+other.Histories, c.Writes+other.Writes
+	c.Accepted, c.Refused = c.Accepted+other.Accepted, c.Refused+other.Refused
 	for event, count := range other.Events {
 		increment(&c.Events, event, count)
 	}
@@ -46,10 +48,36 @@ func (c *Coverage) ListMissing() []string {
 	return slices.DeleteFunc(all, func(event string) bool { return c.Events[event] > 0 })
 }
 
+// minAcceptedSteps is far below the average of a history. Fewer mean that most steps are impossible or refused.
+const minAcceptedSteps = 5
+
+// basicOperations lists those that every cycle of seeds attempts many times, each with its actions. Any other
+// can be absent or refused by chance.
+var basicOperations = [][]string{{"install", "install-all"}, {"rotate"}, {"rewrite"}}
+
+// CheckActivity returns an error if generated histories have done too little for their success to mean anything.
+// It accepts less than a cycle of seeds, in which one early accident can make the product refuse most steps.
+func (c *Coverage) CheckActivity() error {
+	if c.Histories < int(SeedsPerCycle) {
+		return nil
+	}
+	var errs []error
+	if c.Accepted < minAcceptedSteps*c.Histories {
+		errs = append(errs, fmt.Errorf("only %d steps were accepted in %d histories", c.Accepted, c.Histories))
+	}
+	for _, names := range basicOperations {
+		if !slices.ContainsFunc(names, func(name string) bool { return c.Events[name] > 0 }) {
+			errs = append(errs, fmt.Errorf("%s was never accepted", names[0]))
+		}
+	}
+	return errors.Join(errs...)
+}
+
 // String returns a report of several lines.
 func (c *Coverage) String() string {
 	var text strings.Builder
-	fmt.Fprintf(&text, "%d histories, %d steps, %d different pairs, %d acknowledged writes\n", c.Histories, c.Steps, len(c.Pairs), c.Writes)
+	fmt.Fprintf(&text, "%d histories, %d accepted and %d refused steps, %d different pairs, %d acknowledged writes\n",
+		c.Histories, c.Accepted, c.Refused, len(c.Pairs), c.Writes)
 	for _, event := range slices.Sorted(maps.Keys(c.Events)) {
 		fmt.Fprintf(&text, "%6d %s\n", c.Events[event], event)
 	}

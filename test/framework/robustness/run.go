@@ -69,8 +69,9 @@ func Run(t *testing.T, h History) (outcome Outcome) {
 	}()
 	outcome.Violation = r.performAll(h.Steps)
 	r.writer.whilePaused(func() { r.coverage.Writes = r.writer.successes })
-	if outcome.Coverage = r.coverage; outcome.Violation == nil && r.coverage.Writes < len(resources)*initialObjects+r.coverage.Steps {
-		t.Errorf("only %d writes were acknowledged in %d steps", r.coverage.Writes, r.coverage.Steps)
+	outcome.Coverage = r.coverage
+	if steps := r.coverage.Accepted + r.coverage.Refused; outcome.Violation == nil && r.coverage.Writes < len(resources)*initialObjects+steps {
+		t.Errorf("only %d writes were acknowledged in %d steps", r.coverage.Writes, steps)
 	}
 	for _, event := range h.ExpectedEvents {
 		if outcome.Violation == nil && r.coverage.Events[event] == 0 {
@@ -129,9 +130,11 @@ func (r *run) perform(s Step) (summary string, violation *Violation) {
 	if hasSlipped {
 		r.count(string(s.Slip))
 	}
-	r.coverage.Steps++
 	summary, event := "done", s.Action
-	if err != nil {
+	if err == nil {
+		r.coverage.Accepted++
+	} else {
+		r.coverage.Refused++
 		summary, event = "refused", event+" (refused)"
 	}
 	r.count(event)

@@ -28,9 +28,6 @@ var (
 	shorten   = flag.Bool("shorten", false, "shorten each replayed history that fails")
 )
 
-// minStepsPerHistory is far below the average. Fewer steps mean that most of them have become impossible.
-const minStepsPerHistory = 5
-
 // A history mostly waits, so the default for -parallel starts a whole cycle of seeds at once.
 func TestMain(m *testing.M) { testenv.Main(m, int(robustness.SeedsPerCycle)) }
 
@@ -92,8 +89,8 @@ func TestRandomHistoriesAsRoot(t *testing.T) {
 		return outcome.Coverage.Histories > 0 // Otherwise, a prerequisite is missing or a machine has failed.
 	})
 	t.Log(&total)
-	if !t.Failed() && total.Steps < minStepsPerHistory*total.Histories {
-		t.Error("too few steps were possible")
+	if err := total.CheckActivity(); err != nil && !t.Failed() {
+		t.Error(err)
 	}
 }
 
