@@ -30,13 +30,14 @@ type action struct {
 const recoverAction = "recover"
 
 var actions = map[string]action{
-	"install":          {perform: (*cluster).install, isCommand: true, usesNode: true, slips: []Slip{WrongNode, Outdated}},
-	"install-all":      {perform: (*cluster).installAll, isCommand: true, slips: []Slip{Outdated}},
-	"add-resource":     {perform: (*cluster).addResource, isCommand: true},
-	"replace-ca":       {perform: (*cluster).replaceCA},
-	"remove-old-ca":    {perform: (*cluster).removeOldCA},
-	"migrate-key":      {perform: (*cluster).migrateKey},
-	"finish-migration": {perform: (*cluster).finishMigration, isCommand: true, usesChoice: true},
+	"install":            {perform: (*cluster).install, isCommand: true, usesNode: true, slips: []Slip{WrongNode, Outdated}},
+	"install-all":        {perform: (*cluster).installAll, isCommand: true, slips: []Slip{Outdated}},
+	"add-resource":       {perform: (*cluster).addResource, isCommand: true},
+	"renew-certificates": {perform: (*cluster).renewCertificates},
+	"replace-ca":         {perform: (*cluster).replaceCA},
+	"remove-old-ca":      {perform: (*cluster).removeOldCA},
+	"migrate-key":        {perform: (*cluster).migrateKey},
+	"finish-migration":   {perform: (*cluster).finishMigration, isCommand: true, usesChoice: true},
 
 	"admit-node":  {perform: (*cluster).admitNode},
 	"join-node":   {perform: (*cluster).joinNode},

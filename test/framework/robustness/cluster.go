@@ -69,6 +69,8 @@ type cluster struct {
 	monitored atomic.Pointer[instance]
 	// unfinishedInit holds the arguments of an init command that has failed, and must be repeated.
 	unfinishedInit []string
+	// renewals counts those of the nodes' certificates.
+	renewals int
 	// unrevoked lists the removed nodes that can still log in.
 	unrevoked []string
 	// manifests lists the versions of plan.yaml, oldest first.

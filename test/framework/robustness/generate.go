@@ -59,6 +59,7 @@ var procedures = []episode{
 	{2, retirement},
 	{2, slices.Concat(retirement, sequence("trim"))},
 	{3, sequence("add-resource", "install-all")},
+	{1, sequence("renew-certificates", "install-all")},
 	{3, sequence("replace-ca", "install-all", "remove-old-ca")},
 	{3, sequence("migrate-key", "install-all", "finish-migration")},
 	{2, admission},

@@ -10,7 +10,9 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes"
+	"sigs.k8s.io/yaml"
 
+	"github.com/baokms/baokms/internal/testutil/must"
 	"github.com/baokms/baokms/test/framework/node"
 )
 
@@ -18,6 +20,8 @@ import (
 
 // installCommand gives an API server time to restart on a busy machine.
 const installCommand = "kubectl baokms install - --yes --timeout 45s"
+
+const defaultCertDays = 1825
 
 // timers makes the providers notice a change within seconds.
 const timers = `
@@ -160,7 +164,24 @@ func (c *cluster) addResource(ctx context.Context, _ Step) error {
 	return c.runInit(ctx, "--resources "+configMaps)
 }
 
-// replaceCA renews every credential, as after the loss of the CA's key. A renewal by age would take years.
+// renewCertificates shortens cert-days by a day, because a renewal by age would take years. init renews a
+// certificate that outlasts that setting in the same way, with the same key and CA.
+func (c *cluster) renewCertificates(ctx context.Context, _ Step) error {
+	path := node.InstallDir + "/" + c.current.name() + "/init.yaml"
+	var settings map[string]any
+	must.Succeed(c.t, yaml.Unmarshal(c.workstation.readFile(path), &settings))
+	c.renewals++
+	settings["cert-days"] = defaultCertDays - c.renewals
+	c.workstation.writeFile(path, must.Value(yaml.Marshal(settings)))
+	before := c.readBundle(c.current, c.hosts[0])
+	err := c.runInit(ctx, "")
+	if err == nil && bytes.Equal(before, c.readBundle(c.current, c.hosts[0])) {
+		c.t.Fatal("init has not renewed the certificates; see the transcript")
+	}
+	return err
+}
+
+// replaceCA replaces every credential, as after the loss of the CA's key.
 func (c *cluster) replaceCA(ctx context.Context, _ Step) error {
 	if len(c.unfinishedInit) > 0 {
 		return errImpossible
