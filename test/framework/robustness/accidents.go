@@ -44,25 +44,33 @@ func (c *cluster) recreateKey(ctx context.Context, _ Step) error {
 	return err
 }
 
-// removeDirectory removes a directory of a host, and restarts the provider.
-func (c *cluster) removeDirectory(ctx context.Context, h *host, dir string) error {
+// removeDirectory removes a directory of a host. It then restarts the provider, which repairs some losses.
+func (c *cluster) removeDirectory(ctx context.Context, s Step, dir string) error {
+	h := pick(c.hosts, s.Node)
 	if h.execute(ctx, nil, "test -d "+dir).exitCode != 0 {
 		return errImpossible
 	}
-	service := "'bao-kms-provider" + c.current.suffix() + ".servic[e]'" // A pattern need not match a unit.
-	h.run(ctx, nil, "rm -r "+dir+"; systemctl try-restart "+service)
+	script := "rm -r " + dir
+	if s.Slip != NoRestart {
+		script += "; systemctl try-restart 'bao-kms-provider" + c.current.suffix() + ".servic[e]'" // A pattern need not match a unit.
+	}
+	h.run(ctx, nil, script)
 	return nil
 }
 
+// reportDirectory is the Choice with which loseDirectory removes the socket of the provider's report.
+const reportDirectory = 6
+
 func (c *cluster) loseDirectory(ctx context.Context, s Step) error {
-	return c.removeDirectory(ctx, pick(c.hosts, s.Node), pick([]string{
+	return c.removeDirectory(ctx, s, pick([]string{
 		"/var/lib/openbao-kms", "/etc/openbao-kms" + c.current.suffix(), "/etc/kubernetes/openbao-kms", "/var/lib/baokms-install", "/run/openbao-kms",
+		"/run/openbao-kms-report",
 	}, s.Choice))
 }
 
 // resetProvider deletes the state of a provider, in the hope that it then works again.
 func (c *cluster) resetProvider(ctx context.Context, s Step) error {
-	return c.removeDirectory(ctx, pick(c.hosts, s.Node), "/var/lib/openbao-kms/state"+c.current.suffix())
+	return c.removeDirectory(ctx, s, "/var/lib/openbao-kms/state"+c.current.suffix())
 }
 
 func (c *cluster) restartAPIServer(ctx context.Context, s Step) error {

@@ -41,7 +41,7 @@ func increment[K comparable](counts *map[K]int, key K, count int) {
 
 // ListMissing returns the actions, slips and faults that have never taken effect.
 func (c *Coverage) ListMissing() []string {
-	all := append(listActions(), string(Skipped), string(Repeated), string(Interrupted), string(WrongNode), string(Outdated))
+	all := append(listActions(), string(Skipped), string(Repeated), string(Interrupted), string(WrongNode), string(Outdated), string(NoRestart))
 	for _, fault := range listFaults() {
 		all = append(all, string(fault))
 	}

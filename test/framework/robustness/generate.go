@@ -18,13 +18,14 @@ const (
 	recoveryProbability         = 0.7
 	automaticRewriteProbability = 0.3
 	recentSnapshotProbability   = 0.7
+	noRestartProbability        = 0.5
 	maxChoice                   = 12
 	maxAfterMillis              = 4000
 )
 
 // episode is a sequence of actions that belong together.
 type episode struct {
-	// weight is relative to the other procedures. For a reaction, it is a percentage.
+	// weight is relative to the other procedures. For a reaction or a sequel, it is a percentage.
 	weight int
 	steps  []Step
 }
@@ -93,16 +94,24 @@ var reactions = []episode{
 	{10, admission},
 }
 
+// sequels lists what can directly follow an action, on the same node if the action has one. Independent draws
+// would hardly ever produce these combinations.
+var sequels = map[string][]episode{
+	// Only the provider knows what it has retired, so a verdict must not turn positive without its report.
+	"retire-without-scan": {{50, []Step{{Action: "lose-directory", Node: anyNode, Choice: reportDirectory}}}},
+}
+
 // Generate returns the history of a seed. The same seed gives another history after a change to the weights.
 func Generate(seed uint64) History {
 	g := generator{rand.New(rand.NewPCG(seed, 0))}
 	steps := g.vary(pick(installations, g.IntN(len(installations))))
 	chosenAccidents := dealAccidents(seed)
 	for i, procedure := range g.choose(procedures, rounds) {
-		steps = append(steps, g.vary(procedure.steps)...)
+		varied := g.vary(procedure.steps)
+		steps = append(steps, varied...)
 		position := len(steps)
 		if g.happens(overlapProbability) {
-			position -= 1 + g.IntN(len(procedure.steps))
+			position -= 1 + g.IntN(len(varied))
 		}
 		steps = slices.Insert(steps, position, slices.Concat(g.varyAccident(chosenAccidents[i]), g.react())...)
 	}
@@ -162,11 +171,14 @@ func (g generator) varyAccident(steps []Step) []Step {
 		if s.Action == "restore-old-openbao" && g.happens(recentSnapshotProbability) {
 			varied[i].Choice = 0
 		}
+		if s.Action == "lose-directory" && g.happens(noRestartProbability) {
+			varied[i].Slip = NoRestart
+		}
 	}
 	return varied
 }
 
-// vary makes the random choices of each step.
+// vary makes the random choices of each step, and adds its sequels.
 func (g generator) vary(steps []Step) (varied []Step) {
 	for _, s := range steps {
 		action := actions[s.Action]
@@ -179,7 +191,7 @@ func (g generator) vary(steps []Step) (varied []Step) {
 		if slips := action.listSlips(); g.happens(slipProbability) {
 			s.Slip = slips[g.IntN(len(slips))]
 		}
-		if action.usesChoice || s.Slip == Outdated {
+		if action.usesChoice && s.Choice == 0 || s.Slip == Outdated {
 			s.Choice = g.IntN(maxChoice)
 		}
 		if all := listFaults(); action.isCommand && g.happens(faultProbability) {
@@ -189,7 +201,21 @@ func (g generator) vary(steps []Step) (varied []Step) {
 		if s.Fault != "" && !g.happens(earlyFaultProbability) || s.Slip == Interrupted {
 			s.AfterMillis = g.IntN(1 + g.IntN(maxAfterMillis))
 		}
-		varied = append(varied, s)
+		varied = append(append(varied, s), g.drawSequels(s)...)
 	}
 	return varied
+}
+
+func (g generator) drawSequels(s Step) (steps []Step) {
+	for _, sequel := range sequels[s.Action] {
+		if g.IntN(100) < sequel.weight {
+			steps = append(steps, g.vary(sequel.steps)...)
+		}
+	}
+	if actions[s.Action].usesNode {
+		for i := range steps {
+			steps[i].Node = s.Node
+		}
+	}
+	return steps
 }

@@ -43,13 +43,14 @@ type Step struct {
 // Slip is a mistake in the way that an action is performed.
 type Slip string
 
-// WrongNode and Outdated apply only to actions that take a bundle or a manifest.
+// WrongNode and Outdated apply only to actions that take a bundle or a manifest, and NoRestart to a lost directory.
 const (
 	Skipped     Slip = "skipped"
 	Repeated    Slip = "repeated"
 	Interrupted Slip = "interrupted"
 	WrongNode   Slip = "wrong-node"
 	Outdated    Slip = "outdated"
+	NoRestart   Slip = "no-restart"
 )
 
 // String returns the step as one line of JSON.
