@@ -68,6 +68,16 @@ func (c *cluster) loseDirectory(ctx context.Context, s Step) error {
 	}, s.Choice))
 }
 
+// removeOldTmpfiles deletes a file that only the next boot reads, once its provider has been replaced.
+func (c *cluster) removeOldTmpfiles(ctx context.Context, s Step) error {
+	const path = "/etc/tmpfiles.d/openbao-kms.conf"
+	h := pick(c.listMembers(), s.Node)
+	if *c.monitored.Load() == 1 || h.readFile(path) == nil || h.execute(ctx, nil, "systemctl is-enabled bao-kms-provider").exitCode == 0 {
+		return errImpossible
+	}
+	return h.run(ctx, nil, "rm "+path).check()
+}
+
 // resetProvider deletes the state of a provider, in the hope that it then works again.
 func (c *cluster) resetProvider(ctx context.Context, s Step) error {
 	return c.removeDirectory(ctx, s, "/var/lib/openbao-kms/state"+c.current.suffix())
