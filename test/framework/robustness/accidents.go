@@ -78,6 +78,23 @@ func (c *cluster) removeOldTmpfiles(ctx context.Context, s Step) error {
 	return h.run(ctx, nil, "rm "+path).check()
 }
 
+// diskFiles adds the files that only the installer needs.
+const diskFiles = productFiles + " etc/sysusers.d/openbao-kms* var/lib/baokms-install"
+
+// restoreOldDisk reboots a node with its files from before a key migration that has finished since.
+func (c *cluster) restoreOldDisk(ctx context.Context, s Step) error {
+	h := pick(c.listMembers(), s.Node)
+	if h.oldDisk == nil || c.current != *c.monitored.Load() {
+		return errImpossible
+	}
+	r := h.run(ctx, h.oldDisk, `systemctl stop kube-apiserver 'bao-kms-provider*'
+		cd /; rm -rf `+diskFiles+`; tar -x --numeric-owner
+		systemctl daemon-reload
+		systemctl start --no-block kube-apiserver $(basename -a etc/systemd/system/*.wants/bao-kms-provider*)`)
+	h.waitForAPIServer(ctx)
+	return r.check()
+}
+
 // resetProvider deletes the state of a provider, in the hope that it then works again.
 func (c *cluster) resetProvider(ctx context.Context, s Step) error {
 	return c.removeDirectory(ctx, s, "/var/lib/openbao-kms/state"+c.current.suffix())

@@ -61,6 +61,7 @@ var actions = map[string]action{
 	"re-create-key":       {perform: (*cluster).recreateKey},
 	"lose-directory":      {perform: (*cluster).loseDirectory, usesNode: true, usesChoice: true, slips: []Slip{NoRestart}},
 	"remove-old-tmpfiles": {perform: (*cluster).removeOldTmpfiles, usesNode: true},
+	"restore-old-disk":    {perform: (*cluster).restoreOldDisk, usesNode: true},
 	"reset-provider":      {perform: (*cluster).resetProvider, usesNode: true},
 	"restart-api-server":  {perform: (*cluster).restartAPIServer, usesNode: true},
 	"drop-flags":          {perform: (*cluster).dropFlags, usesNode: true},

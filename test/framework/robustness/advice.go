@@ -58,6 +58,10 @@ var skills = []skill{
 		func(c *cluster, ctx context.Context, _ *host, match []string) error {
 			return c.administer(ctx, parseInstance(match[1]).initCommand()+" --nodes "+c.listHostNames())
 		}},
+	{"move an outdated file away", regexp.MustCompile(`(/\S+) still lists the earlier provider .*move that file away and run the command again`),
+		func(_ *cluster, ctx context.Context, h *host, match []string) error {
+			return h.run(ctx, pick(h.bundles, 0), "mv "+match[1]+" /root; "+installCommand+" --wait").check()
+		}},
 	{"replace the CA", regexp.MustCompile(replaceCAAdvice),
 		func(c *cluster, ctx context.Context, _ *host, _ []string) error {
 			c.discardCA()

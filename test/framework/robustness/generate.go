@@ -99,7 +99,7 @@ var reactions = []episode{
 var sequels = map[string][]episode{
 	// Only the provider knows what it has retired, so a verdict must not turn positive without its report.
 	"retire-without-scan": {{50, []Step{{Action: "lose-directory", Node: anyNode, Choice: reportDirectory}}}},
-	"finish-migration":    {{70, sequence("remove-old-tmpfiles")}},
+	"finish-migration":    {{70, sequence("remove-old-tmpfiles")}, {30, sequence("restore-old-disk", recoverAction)}},
 }
 
 // Generate returns the history of a seed. The same seed gives another history after a change to the weights.

@@ -36,6 +36,8 @@ type host struct {
 	stopKubelet func()
 	// bundles lists what init has written for the host, oldest first.
 	bundles [][]byte
+	// oldDisk is an archive of diskFiles from before the latest key migration, or nil.
+	oldDisk []byte
 }
 
 func (h *host) hasJoined() bool { return h.stopKubelet != nil }

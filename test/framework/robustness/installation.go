@@ -205,6 +205,9 @@ func (c *cluster) migrateKey(ctx context.Context, _ Step) error {
 	if c.current != *c.monitored.Load() || c.backups.hasLostVersions() || len(c.unfinishedInit) > 0 || !c.isInstalled(ctx) {
 		return errImpossible
 	}
+	for _, h := range c.listMembers() {
+		h.oldDisk = h.archive(diskFiles)
+	}
 	c.workstation.writeFile(node.InstallDir+"/current.yaml", c.listMembers()[0].readFile(encryptionConfigPath))
 	return c.initializeInstance(ctx, c.current+1, "--migrate-from current.yaml")
 }

@@ -27,14 +27,19 @@ const (
 //go:embed testdata/boot-copy.sh
 var bootCopyScript string
 
-// archiveScript writes the files that a node needs after a reboot. The providers are stopped meanwhile,
-// so that their state is as consistent as after a crash.
-const archiveScript = `shopt -s nullglob
-	systemctl kill --signal STOP 'bao-kms-provider*'
-	trap "systemctl kill --signal CONT 'bao-kms-provider*'" EXIT
-	cd /
-	tar -c --numeric-owner --ignore-failed-read --sort name --mtime @0 etc/{passwd,group,kubernetes,openbao-kms*,tmpfiles.d/openbao-kms*} \
-		etc/systemd/system/{,*.wants/}bao-kms-provider* var/lib/openbao-kms`
+// productFiles matches what a node needs after a reboot, apart from its users.
+const productFiles = "etc/{kubernetes,openbao-kms*,tmpfiles.d/openbao-kms*} etc/systemd/system/{,*.wants/}bao-kms-provider* var/lib/openbao-kms"
+
+// archive returns the files that match some patterns. The providers are stopped meanwhile, so that their state
+// is as consistent as after a crash.
+func (h *host) archive(patterns string) []byte {
+	h.t.Helper()
+	return []byte(h.mustRun(`shopt -s nullglob
+		systemctl kill --signal STOP 'bao-kms-provider*'
+		trap "systemctl kill --signal CONT 'bao-kms-provider*'" EXIT
+		cd /
+		tar -c --numeric-owner --ignore-failed-read --sort name --mtime @0 ` + patterns))
+}
 
 // oracle boots a copy of each node on a copy of the data. Its requests reach no API server or provider of
 // the cluster, which could otherwise learn of a fault from them.
@@ -107,7 +112,7 @@ func (c *cluster) observe() observation {
 	openBao := c.describeOpenBao()
 	var booted []string
 	for _, h := range c.listMembers() {
-		archive := []byte(h.mustRun(archiveScript))
+		archive := h.archive("etc/{passwd,group} " + productFiles)
 		inputs := digest(archive) + digest(openBao)
 		result, isKnown := c.oracle.boots[h.name].predict(inputs, o.ledger, values)
 		if !isKnown {
