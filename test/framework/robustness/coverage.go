@@ -51,9 +51,18 @@ func (c *Coverage) ListMissing() []string {
 // minAcceptedSteps is far below the average of a history. Fewer mean that most steps are impossible or refused.
 const minAcceptedSteps = 5
 
-// basicOperations lists those that every cycle of seeds attempts many times, each with its actions. Any other
-// can be absent or refused by chance.
-var basicOperations = [][]string{{"install", "install-all"}, {"rotate"}, {"rewrite"}}
+// basicOperations lists those that every cycle of seeds attempts many times. Any other can be absent by chance.
+var basicOperations = []struct {
+	actions []string
+	// cycles is the length of a run that must have one of the actions accepted. In a few percent of the cycles,
+	// every rewrite or wait has a slip or a fault, or follows an accident.
+	cycles int
+}{
+	{[]string{"install", "install-all"}, 1},
+	{[]string{"rotate"}, 1},
+	{[]string{"await-rotation"}, 2},
+	{[]string{"rewrite"}, 2},
+}
 
 // CheckActivity returns an error if generated histories have done too little for their success to mean anything.
 // It accepts less than a cycle of seeds, in which one early accident can make the product refuse most steps.
@@ -65,9 +74,10 @@ func (c *Coverage) CheckActivity() error {
 	if c.Accepted < minAcceptedSteps*c.Histories {
 		errs = append(errs, fmt.Errorf("only %d steps were accepted in %d histories", c.Accepted, c.Histories))
 	}
-	for _, names := range basicOperations {
-		if !slices.ContainsFunc(names, func(name string) bool { return c.Events[name] > 0 }) {
-			errs = append(errs, fmt.Errorf("%s was never accepted", names[0]))
+	for _, operation := range basicOperations {
+		wasAccepted := slices.ContainsFunc(operation.actions, func(name string) bool { return c.Events[name] > 0 })
+		if !wasAccepted && c.Histories >= operation.cycles*int(SeedsPerCycle) {
+			errs = append(errs, fmt.Errorf("%s was never accepted", operation.actions[0]))
 		}
 	}
 	return errors.Join(errs...)
