@@ -68,14 +68,16 @@ func (c *cluster) loseDirectory(ctx context.Context, s Step) error {
 	}, s.Choice))
 }
 
-// removeOldTmpfiles deletes a file that only the next boot reads, once its provider has been replaced.
+// removeOldTmpfiles deletes a file that only the next boot reads, once its provider has been replaced. It
+// then runs the installer, because no other command notices the loss.
 func (c *cluster) removeOldTmpfiles(ctx context.Context, s Step) error {
 	const path = "/etc/tmpfiles.d/openbao-kms.conf"
 	h := pick(c.listMembers(), s.Node)
-	if *c.monitored.Load() == 1 || h.readFile(path) == nil || h.execute(ctx, nil, "systemctl is-enabled bao-kms-provider").exitCode == 0 {
+	if *c.monitored.Load() == 1 || len(h.bundles) == 0 || h.readFile(path) == nil ||
+		h.execute(ctx, nil, "systemctl is-enabled bao-kms-provider").exitCode == 0 {
 		return errImpossible
 	}
-	return h.run(ctx, nil, "rm "+path).check()
+	return h.run(ctx, pick(h.bundles, 0), "rm "+path+"; "+installCommand).check()
 }
 
 // diskFiles adds the files that only the installer needs.
