@@ -52,7 +52,7 @@ func TestRewriteThroughput(t *testing.T) {
 	c.RotateKey(3, n)
 	measure("rewrite command", len(secrets), func() {
 		kmstest.StartRewrite(t, testenv.Kubectl(t, n.APIServer, framework.User{}), "--rate=0", "secrets").AssertExit(t, 0,
-			fmt.Sprintf("%d objects, %[1]d rewritten", len(secrets)))
+			fmt.Sprintf(" %d rewritten, 0 rejected", len(secrets)))
 	})
 	if remaining := c.CountLiveObjects("secrets", 1) + c.CountLiveObjects("secrets", 2); remaining > 0 {
 		t.Errorf("%d Secrets still need an older version", remaining)
