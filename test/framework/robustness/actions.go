@@ -7,13 +7,15 @@ import (
 	"slices"
 )
 
-// The errors of an action. Neither fails the test.
-var (
-	// errImpossible means that the action has done nothing, because the cluster is in another state.
-	errImpossible = errors.New("the step is impossible")
-	// errRefused means that a command has failed or was interrupted.
-	errRefused = errors.New("the command has failed")
-)
+// errImpossible means that an action has done nothing, because the cluster is in another state. It does not
+// fail the test.
+var errImpossible = errors.New("the step is impossible")
+
+// refusedError means that an action's command has failed or was interrupted. It does not fail the test. The
+// result is empty if no single command was the cause.
+type refusedError struct{ result }
+
+func (refusedError) Error() string { return "the command has failed" }
 
 // action is something that an administrator does.
 type action struct {
@@ -85,7 +87,7 @@ func (a action) listSlips() []Slip {
 // check converts the result of a command to that of an action.
 func (r result) check() error {
 	if r.exitCode != 0 {
-		return errRefused
+		return refusedError{r}
 	}
 	return nil
 }

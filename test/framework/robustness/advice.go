@@ -123,6 +123,10 @@ var skills = []skill{
 			}
 			return h.run(ctx, pick(h.bundles, 0), installCommand+" --wait "+match[0]).check()
 		}},
+	{"rewrite before a retirement", regexp.MustCompile("Objects still use old versions: .*? Run `(kubectl baokms rewrite [^`]*)`"),
+		func(c *cluster, ctx context.Context, _ *host, match []string) error {
+			return c.administer(ctx, match[1])
+		}},
 }
 
 func (c *cluster) findHost(name string) *host {
@@ -307,7 +311,15 @@ func (r recovery) advance(ctx context.Context) (isPositive bool) {
 	}
 	next := r.waitForNextStep(ctx)
 	if next.WaitingFor != "Nothing" {
-		r.takeOnce("the plan's "+next.Action, next.Command+next.Node, func() error { return r.followPlan(ctx, next) })
+		var err error
+		r.takeOnce("the plan's "+next.Action, next.Command+next.Node, func() error {
+			err = r.followPlan(ctx, next)
+			return err
+		})
+		// The command can find what the plan cannot know, such as a resource that the plan does not list.
+		if refused, ok := errors.AsType[refusedError](err); ok {
+			r.followAdvice(ctx, []answer{{r.findHost(next.Node), refused.result}})
+		}
 	}
 	return next.WaitingFor == "Nothing" && arePositive(diagnosis)
 }

@@ -220,7 +220,7 @@ func (c *cluster) finishMigration(ctx context.Context, s Step) error {
 		return errImpossible
 	}
 	if !c.isInstalled(ctx) {
-		return errRefused
+		return refusedError{}
 	}
 	removeFiles := pick([]string{"; rm -rf /etc/openbao-kms%[1]s/* /var/lib/openbao-kms/state%[1]s/*", ""}, s.Choice)
 	for _, h := range c.hosts {

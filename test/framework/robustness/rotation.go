@@ -95,8 +95,8 @@ func (c *cluster) planRetirement(ctx context.Context, _ Step) error {
 // commitRetirement approves the manifest that a retire command prints.
 func (c *cluster) commitRetirement(ctx context.Context, command string) error {
 	r := c.workstation.run(ctx, nil, command+" --etcd "+etcdURL+waitFlag)
-	if r.exitCode != 0 {
-		return errRefused
+	if err := r.check(); err != nil {
+		return err
 	}
 	c.manifests = append(c.manifests, r.stdout)
 	return c.syncPlan(ctx)
