@@ -204,7 +204,7 @@ nightly-others:
 .PHONY: $(NIGHTLY_SUITES) $(NIGHTLY_VARIANTS)
 $(NIGHTLY_SUITES) $(NIGHTLY_VARIANTS): require-root build servers tools
 $(NIGHTLY_SUITES): nightly-%:
-	$(GO_TEST_SUITE) -timeout 2h -v ./test/nightly/$*
+	$(GO_TEST_SUITE) -timeout 3h -v ./test/nightly/$*
 nightly-node: servers-nightly
 nightly-platforms: tools-platforms provider-arm64
 nightly-integration:
