@@ -43,10 +43,24 @@ const (
 	replaceCAAdvice = "replace the client CA again"
 )
 
-var lowerMinimumAdvice = regexp.MustCompile(`(?i)lower min_decryption_version to (\d+)`)
+// blockedVersionSkills repair a provider that retains a version which OpenBao no longer decrypts with.
+var blockedVersionSkills = []skill{
+	{"retire on a lagging node", regexp.MustCompile(`retire them on this node: ((runuser -u \S+ -- )?bao-kms-provider retire-versions --before-version \d+)`),
+		func(c *cluster, ctx context.Context, h *host, match []string) error {
+			if !c.hasMissedRetirement(ctx, h) {
+				return errImpossible
+			}
+			return c.changeRegistry(ctx, h, *c.monitored.Load(), match[1])
+		}},
+	{"copy the state of a peer", regexp.MustCompile(`replace its state file and checkpoint with those of a healthy peer`), (*cluster).copyState},
+	{"lower the minimum", regexp.MustCompile(`(?i)lower min_decryption_version to (\d+)`),
+		func(c *cluster, ctx context.Context, _ *host, match []string) error {
+			return c.configureKey(ctx, "min_decryption_version=%s", match[1])
+		}},
+}
 
 // skills is ordered with causes before their effects.
-var skills = []skill{
+var skills = slices.Concat([]skill{
 	{"restore OpenBao", regexp.MustCompile(`(?i)restore (the (original )?(Transit )?key|an? [^.;]*snapshot|OpenBao from)(.*?` + restoreGuide + `)?`),
 		func(c *cluster, ctx context.Context, _ *host, match []string) error {
 			if err := c.rescueOpenBao(ctx); err != nil || !strings.HasSuffix(match[0], restoreGuide) {
@@ -78,18 +92,7 @@ var skills = []skill{
 		func(c *cluster, ctx context.Context, _ *host, _ []string) error {
 			return c.runInit(ctx, "--nodes "+c.listHostNames())
 		}},
-	{"retire on a lagging node", regexp.MustCompile(`retire them on this node: ((runuser -u \S+ -- )?bao-kms-provider retire-versions --before-version \d+)`),
-		func(c *cluster, ctx context.Context, h *host, match []string) error {
-			if !c.hasMissedRetirement(ctx, h) {
-				return errImpossible
-			}
-			return c.changeRegistry(ctx, h, *c.monitored.Load(), match[1])
-		}},
-	{"copy the state of a peer", regexp.MustCompile(`replace its state file and checkpoint with those of a healthy peer`), (*cluster).copyState},
-	{"lower the minimum", lowerMinimumAdvice,
-		func(c *cluster, ctx context.Context, _ *host, match []string) error {
-			return c.configureKey(ctx, "min_decryption_version=%s", match[1])
-		}},
+}, blockedVersionSkills, []skill{
 	{"restore versions", regexp.MustCompile(`(runuser -u \S+ -- )?bao-kms-provider restore-versions --versions \d+(,\d+)*`), (*cluster).restoreVersions},
 	{"start a provider", regexp.MustCompile(`'systemctl enable --now bao-kms-provider-?(\d*)' on every node`),
 		func(c *cluster, ctx context.Context, _ *host, match []string) error {
@@ -127,7 +130,7 @@ var skills = []skill{
 		func(c *cluster, ctx context.Context, _ *host, match []string) error {
 			return c.administer(ctx, match[1])
 		}},
-}
+})
 
 func (c *cluster) findHost(name string) *host {
 	if i := slices.IndexFunc(c.hosts, func(h *host) bool { return h.name == name }); i >= 0 {
@@ -178,11 +181,22 @@ func (c *cluster) copyState(ctx context.Context, h *host, _ []string) error {
 func (c *cluster) followRestoreGuide(ctx context.Context) error {
 	err := c.admitNodesAgain(ctx)
 	for _, h := range c.listMembers() {
-		if match := lowerMinimumAdvice.FindStringSubmatch(h.runDoctor(ctx, *c.monitored.Load()).unwrapLines()); match != nil {
-			err = errors.Join(err, c.configureKey(ctx, "min_decryption_version=%s", match[1]))
-		}
+		err = errors.Join(err, c.repairBlockedVersions(ctx, h))
 	}
 	return err
+}
+
+// repairBlockedVersions takes the first possible step that doctor advises for blocked versions, if any.
+func (c *cluster) repairBlockedVersions(ctx context.Context, h *host) error {
+	advice := h.runDoctor(ctx, *c.monitored.Load()).unwrapLines()
+	for _, s := range blockedVersionSkills {
+		if match := s.advice.FindStringSubmatch(advice); match != nil {
+			if err := s.perform(c, ctx, h, match); !errors.Is(err, errImpossible) {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 func (c *cluster) admitNodesAgain(ctx context.Context) error {

@@ -15,7 +15,7 @@ import (
 // backups lists the administrator's backups, oldest first. The files are on the workstation.
 type backups struct {
 	etcd    []etcdBackup
-	openBao []string
+	openBao []openBaoBackup
 	// rescue is the snapshot from just before OpenBao lost a key version, or empty if it has lost none. It
 	// keeps every history recoverable.
 	rescue string
@@ -30,10 +30,21 @@ type etcdBackup struct {
 	versions map[keyVersion]bool
 }
 
+type openBaoBackup struct {
+	file string
+	keys map[instance]transitKey
+}
+
 func (b *backups) hasLostVersions() bool { return b.rescue != "" }
 
-// expire discards the etcd backups that need an earlier version of the same key.
+// expire discards the etcd backups that need an earlier version of the same key, and the backups of OpenBao
+// that have only such versions. After a restore of those, a provider without state would write with a trimmed
+// version, and no single backup could decrypt all objects.
 func (b *backups) expire(oldest keyVersion) {
+	b.openBao = slices.DeleteFunc(b.openBao, func(backup openBaoBackup) bool {
+		latest := backup.keys[oldest.instance].Latest
+		return latest > 0 && latest < oldest.number
+	})
 	b.etcd = slices.DeleteFunc(b.etcd, func(backup etcdBackup) bool {
 		return slices.ContainsFunc(slices.Collect(maps.Keys(backup.versions)), func(v keyVersion) bool {
 			return v.instance == oldest.instance && v.number < oldest.number
@@ -107,7 +118,7 @@ func (c *cluster) saveOpenBao() (file string) {
 
 func (c *cluster) backUpOpenBao() {
 	c.t.Helper()
-	c.backups.openBao = append(c.backups.openBao, c.saveOpenBao())
+	c.backups.openBao = append(c.backups.openBao, openBaoBackup{file: c.saveOpenBao(), keys: c.readKeys()})
 }
 
 func (c *cluster) loadOpenBao(ctx context.Context, file string) {
@@ -127,7 +138,7 @@ func (c *cluster) restoreOpenBao(ctx context.Context, _ Step) error {
 	if c.backups.hasLostVersions() {
 		return errImpossible
 	}
-	c.loadOpenBao(ctx, pick(c.backups.openBao, 0))
+	c.loadOpenBao(ctx, pick(c.backups.openBao, 0).file)
 	return nil
 }
 
@@ -138,7 +149,7 @@ func (c *cluster) restoreOldOpenBao(ctx context.Context, s Step) error {
 		return errImpossible
 	}
 	c.backups.rescue = c.saveOpenBao()
-	c.loadOpenBao(ctx, pick(earlier, s.Choice))
+	c.loadOpenBao(ctx, pick(earlier, s.Choice).file)
 	return nil
 }
 

@@ -137,7 +137,7 @@ func (c *cluster) raiseDecryptionMinimum(ctx context.Context, _ Step) error {
 	return c.configureKey(ctx, "min_decryption_version=%d", key.MinEncryption)
 }
 
-// trim destroys the retired versions once the etcd backups that need them have expired.
+// trim destroys the retired versions once the backups that need them have expired.
 func (c *cluster) trim(ctx context.Context, _ Step) error {
 	key, monitored := c.readKey(), *c.monitored.Load()
 	if key.MinDecryption <= max(key.MinAvailable, 1) || c.backups.hasLostVersions() {
