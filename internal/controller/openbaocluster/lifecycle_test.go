@@ -2,6 +2,7 @@ package openbaocluster
 
 import (
 	"errors"
+	"io"
 	"net/http"
 	"sync/atomic"
 	"testing"
@@ -92,13 +93,29 @@ func TestPoliciesAreRestoredWithoutRaftState(t *testing.T) {
 	g.Expect(paths).To(gomega.ContainElements("/v1/sys/policies/acl/baokms-controller", "/v1/sys/policies/acl/transit/workload"))
 }
 
+// The responses are those of OpenBao 2.7.
 func TestPolicyLoginFailureIsReportedAndRetried(t *testing.T) {
+	t.Run("the auth method is missing", func(t *testing.T) {
+		testPolicyLoginFailure(t, func(w http.ResponseWriter) {
+			w.Header().Set("X-Vault-Inline-Auth-Failed", "true")
+			w.WriteHeader(http.StatusForbidden)
+			_, _ = io.WriteString(w, `{"errors":["permission denied"]}`)
+		})
+	})
+	t.Run("the TokenReview fails", func(t *testing.T) {
+		testPolicyLoginFailure(t, func(w http.ResponseWriter) {
+			w.WriteHeader(http.StatusForbidden)
+			_, _ = io.WriteString(w, `{"errors":["failed to perform inline authentication: permission denied"]}`)
+		})
+	})
+}
+
+func testPolicyLoginFailure(t *testing.T, reject func(http.ResponseWriter)) {
 	g, f := gomega.NewWithT(t), newDeniedFixture(t)
 	var logins atomic.Int32
 	f.recordOpenBaoWrites(t, func(w http.ResponseWriter, _ *http.Request) {
 		logins.Add(1)
-		w.Header().Set("X-Vault-Inline-Auth-Failed", "true")
-		w.WriteHeader(http.StatusForbidden)
+		reject(w)
 	})
 	start := time.Now()
 	for _, step := range []struct {

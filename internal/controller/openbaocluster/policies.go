@@ -178,20 +178,19 @@ var errLoginFailed = errors.New("the controller's login failed")
 // restorePolicies writes every policy that is missing or modified. An error for one policy does not
 // prevent the others from being restored, unless it wraps errLoginFailed.
 func restorePolicies(ctx context.Context, node *api.Client, desired map[string]string) ([]v1alpha1.ObservedPolicy, error) {
-	// A rejected login and a denied request have the same status code.
-	loginFailed := false
-	node = node.WithResponseCallbacks(func(r *api.Response) { loginFailed = r.Header.Get("X-Vault-Inline-Auth-Failed") == "true" })
+	var header http.Header
+	node = node.WithResponseCallbacks(func(r *api.Response) { header = r.Header })
 	var observed []v1alpha1.ObservedPolicy
 	var errs []error
 	for _, name := range slices.Sorted(maps.Keys(desired)) {
 		text, err := node.Sys().GetPolicyWithContext(ctx, name)
-		if err != nil && loginFailed {
-			return nil, fmt.Errorf("%w: %w", errLoginFailed, err)
-		}
 		if err == nil && text != desired[name] {
 			if err = node.Sys().PutPolicyWithContext(ctx, name, desired[name]); err == nil {
 				log.FromContext(ctx).Info("Restored OpenBao policy", "policy", name, "wasMissing", text == "", "digest", digest(desired[name]))
 			}
+		}
+		if isLoginFailure(err, header) {
+			return nil, fmt.Errorf("%w: %w", errLoginFailed, err)
 		}
 		o := v1alpha1.ObservedPolicy{Name: name}
 		if err == nil {
@@ -202,6 +201,15 @@ func restorePolicies(ctx context.Context, node *api.Client, desired map[string]s
 		observed = append(observed, o)
 	}
 	return observed, errors.Join(errs...)
+}
+
+// isLoginFailure distinguishes a failed inline login from a denied request, which has the same status
+// code. OpenBao sets a header if the auth method responds with a rejection. If the method returns an
+// error instead, as it does after a failed TokenReview, only the message identifies the login.
+func isLoginFailure(err error, header http.Header) bool {
+	response, isResponse := errors.AsType[*api.ResponseError](err)
+	return isResponse && (header.Get("X-Vault-Inline-Auth-Failed") == "true" ||
+		strings.Contains(response.Error(), "failed to perform inline authentication"))
 }
 
 // isPermanentError reports whether a retry will fail until OpenBao's configuration changes.
